@@ -23,6 +23,7 @@ from . import programs
 ROOT = programs.TESTS.parent
 READY_SECONDS = 120.0
 STOP_SECONDS = 60.0
+WAL_SYNCS, RESTING = "ottla_wal_syncs", "ottla_partitions_resting"
 READY = re.compile(r"^ottla \S+ ready (?P<fields>.*)$")
 
 
@@ -195,11 +196,18 @@ class Ottla(Broker):
     def log(self) -> str:
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
+    def wal_files(self) -> list[Path]:
+        return sorted(self.data_dir.glob("wal.[01]"))
+
     def metric(self, name: str) -> float:
+        return sum(self.samples(name))
+
+    def samples(self, name: str) -> list[float]:
+        """A metric's value for each set of labels; none if this version lacks the metric."""
         with urllib.request.urlopen(f"http://{self.admin}/metrics", timeout=10) as answer:
             text = answer.read().decode()
         lines = [line for line in text.splitlines() if re.match(rf"{name}(_total)?[ {{]", line)]
-        return sum(float(line.rsplit(" ", 1)[1]) for line in lines)
+        return [float(line.rsplit(" ", 1)[1]) for line in lines]
 
 
 class Kafka(Broker):

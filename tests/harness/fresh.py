@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from .cluster import Cluster
 from .load import Load
-from .wire import FETCH, LATEST, LIST_OFFSETS, OFFSET_OUT_OF_RANGE, Wire, string
+from .wire import FETCH, OFFSET_OUT_OF_RANGE, Wire, string
 
 EVERY_SECONDS = 0.05
 PATIENCE = 0.3
@@ -97,16 +97,7 @@ def is_stale(code: int, end: int, acked: int) -> bool:
 
 def list_offsets(wire: Wire, topic: str, ends: list[int]) -> dict[int, tuple[int, int]]:
     """ListOffsets: error code and end of each partition."""
-    wanted = b"".join(struct.pack(">iq", partition, LATEST) for partition in range(len(ends)))
-    body = struct.pack(">ii", -1, 1) + string(topic) + struct.pack(">i", len(ends)) + wanted
-    answer = wire.request(LIST_OFFSETS, 1, body)
-    answer.number("i")
-    answer.string()
-    found = {}
-    for _ in range(answer.number("i")):
-        partition, code, _, end = answer.take("ihqq")
-        found[partition] = code, end
-    return found
+    return wire.ends(topic, len(ends))
 
 
 def fetch_ends(wire: Wire, topic: str, ends: list[int]) -> dict[int, tuple[int, int]]:

@@ -74,9 +74,10 @@ class Load:
         producers: int = 2,
         a_second: int | None = None,
         log: Path | None = None,
+        first: int = 0,
     ) -> None:
         """`a_second`: how many records each producer sends a second, at most. `log`: where the client logs its
-        sequences."""
+        sequences. `first`: the first producer's number, for a topic that other loads have written to."""
         self.topic, self.partitions = topic, partitions
         self.pause_seconds = partitions / a_second if a_second else 0.0
         self.ledger = Ledger()
@@ -99,7 +100,7 @@ class Load:
         }
         told = {"logger": logger_to(log)} if log else {}
         config |= {"debug": "eos"} if log else {"log_level": 0}
-        self.producers = {number: Producer(config, **told) for number in range(producers)}
+        self.producers = {number: Producer(config, **told) for number in range(first, first + producers)}
         self.threads = [threading.Thread(target=self.run, args=one, daemon=True) for one in self.producers.items()]
 
     def start(self) -> Load:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+import time
 from pathlib import Path
 
 from .brokers import Broker, ottla_binary
@@ -39,3 +40,10 @@ def anonymous_mb(pid: int) -> float:
 def cpu_seconds(pid: int) -> float:
     fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / TICKS
+
+
+def cores_used(pids: list[int], seconds: float) -> list[float]:
+    """The share of a core that each process takes in the next seconds."""
+    before = [cpu_seconds(pid) for pid in pids]
+    time.sleep(seconds)
+    return [(cpu_seconds(pid) - since) / seconds for pid, since in zip(pids, before, strict=True)]

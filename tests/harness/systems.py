@@ -1,8 +1,10 @@
-"""The clusters that benchmarks compare: Ottla's and Apache Kafka's."""
+"""The systems that benchmarks compare: Ottla's and Apache Kafka's."""
 
 from __future__ import annotations
 
+import argparse
 import json
+import os
 import subprocess
 from abc import ABC, abstractmethod
 from pathlib import Path
@@ -13,6 +15,24 @@ from .cluster import FIRST_PORT, Cluster
 from .measure import Result, run_ottla
 
 KEPT_BYTES = 768 << 20
+KAFKA_VERSION = "4.4.0"
+OTTLA, OLD, KAFKA, KAFKA_FSYNC = "Ottla", "Ottla, old", "Kafka", "Kafka, fsync"
+OPTION_OF = {OTTLA: "ottla", KAFKA: "kafka", KAFKA_FSYNC: "kafka-fsync"}
+
+
+def parse_with_systems(parser: argparse.ArgumentParser, *offered: str) -> argparse.Namespace:
+    """Parse the command line with --old and --systems, and pin Kafka's version. `systems` has the names to run."""
+    options = [OPTION_OF[name] for name in offered]
+    parser.add_argument("--old", type=Path, metavar="BIN", help="an earlier Ottla, to run as one more system")
+    parser.add_argument("--systems", nargs="+", choices=options, default=options, help="these only, and --old; all by default")
+    arguments = parser.parse_args()
+    if arguments.old:
+        arguments.old = arguments.old.resolve()
+        if not os.access(arguments.old, os.X_OK):
+            parser.error(f"{arguments.old} is no program")
+    arguments.systems = [name for name in offered if OPTION_OF[name] in arguments.systems] + ([OLD] if arguments.old else [])
+    os.environ.setdefault("KAFKA_VERSION", KAFKA_VERSION)
+    return arguments
 
 
 class System(ABC):
@@ -41,8 +61,8 @@ class System(ABC):
 
 
 class OttlaCluster(System):
-    def __init__(self, home: Path, count: int = 3, port: int = FIRST_PORT, binary: Path | None = None) -> None:
-        self.cluster = Cluster(home, count, port)
+    def __init__(self, home: Path, count: int = 3, port: int = FIRST_PORT, binary: Path | None = None, **config: str) -> None:
+        self.cluster = Cluster(home, count, port, **config)
         for broker in self.cluster.brokers.values():
             broker.binary = binary
             broker.configure(cluster_seeds=",".join(self.cluster.seeds().split(",")[:count]))

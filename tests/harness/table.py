@@ -57,6 +57,16 @@ def eventually(what: str, get: Callable[[], object], wanted: object, seconds: fl
     expect(what, got, wanted)
 
 
+def print_row(*cells: object) -> None:
+    """Print a row of a Markdown table, at once."""
+    print("| " + " | ".join(map(str, cells)) + " |", flush=True)
+
+
+def print_head(*cells: str) -> None:
+    print_row(*cells)
+    print_row(*("---" for _ in cells))
+
+
 def render(head: tuple[str, ...], rows: Iterable[tuple[object, ...]]) -> str:
     """A table with aligned columns."""
     cells = [head, *(tuple(str(cell) for cell in row) for row in rows)]

@@ -285,6 +285,19 @@ class Wire:
         _, _, code, _, offset = answer.take("iihqq")
         return code, offset
 
+    def ends(self, topic: str, partitions: int) -> dict[int, tuple[int, int]]:
+        """Asked once, in one request: error code and end of each partition."""
+        wanted = b"".join(struct.pack(">iq", partition, LATEST) for partition in range(partitions))
+        body = struct.pack(">ii", -1, 1) + string(topic) + struct.pack(">i", partitions) + wanted
+        answer = self.request(LIST_OFFSETS, 1, body)
+        answer.number("i")
+        answer.string()
+        found = {}
+        for _ in range(answer.number("i")):
+            partition, code, _, end = answer.take("ihqq")
+            found[partition] = code, end
+        return found
+
     def produce(self, topic: str, partition: int, batch: bytes, acks: int = -1) -> tuple[int, int]:
         """Write one batch: (error code, base offset)."""
         head = struct.pack(">hhii", -1, acks, 30_000, 1) + string(topic)
