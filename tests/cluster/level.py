@@ -24,6 +24,9 @@ READY = "Every broker is ready for level 2"
 RAISED = "The cluster has level 2."
 TOO_NEW = "has format 2; this binary knows formats up to 1"
 NOT_TAKEN_IN = "the cluster has level 2"
+IN_USE = 1000
+"""Added to the level in a directory's format number while its broker runs, and after a crash."""
+CRASHED = f"has format {IN_USE + 1}; this binary knows formats up to 1"
 
 
 def upgrade(at: Ottla, by: Path, code: int, words: str, *arguments: str) -> None:
@@ -34,9 +37,15 @@ def upgrade(at: Ottla, by: Path, code: int, words: str, *arguments: str) -> None
     expect(f"`cluster upgrade {' '.join(arguments)}`, which says {said!r}", (done.returncode, words in said), (code, True))
 
 
-def formats(cluster: Cluster) -> list[str]:
-    """The first line of each broker's identity."""
-    return [(broker.data_dir / "identity.toml").read_text().splitlines()[0] for broker in cluster.brokers.values()]
+def format_of(broker: Ottla) -> int:
+    """The number in the first line of a broker's identity."""
+    return int((broker.data_dir / "identity.toml").read_text().splitlines()[0].removeprefix("format_version = "))
+
+
+def has_formats(cluster: Cluster, level: int, when: str) -> None:
+    """The running brokers' directories must have this level. Only this version marks its own as in use."""
+    for number, broker in cluster.brokers.items():
+        expect(f"format of broker {number} {when}", format_of(broker), level if broker.binary else level + IN_USE)
 
 
 def replace(broker: Ottla, by: Path | None) -> None:
@@ -53,10 +62,42 @@ def refused(broker: Ottla, by: Path | None, words: str) -> None:
     except BrokerFailed as failure:
         expect(f"why it does not come up: {failure}", words in str(failure), True)
     else:
-        raise AssertionError("a broker came up that knows less than the cluster")
+        raise AssertionError("a broker came up that knows less than the cluster, or than its directory")
     finally:
         broker.kill()
         broker.binary = before
+
+
+def crash_keeps_out(broker: Ottla, old: Path) -> None:
+    """The released version must refuse what a killed broker of level 1 leaves: it would not replay the WAL."""
+    expect("format after kill -9", format_of(broker), IN_USE + 1)
+    refused(broker, old, CRASHED)
+
+
+def goes_back(home: Path, port: int, old: Path) -> None:
+    """After a crash of all, the released version finds everything once they were stopped cleanly, or repaired."""
+    cluster = Cluster(home, port=port)
+    first, second, third = brokers = cluster.brokers.values()
+    third.binary = old
+    try:
+        cluster.start()
+        replace(third, None)
+        ledger = write(cluster)
+        for broker in brokers:
+            broker.kill()
+        for broker in brokers:
+            crash_keeps_out(broker, old)
+        cluster.start(1, 2)
+        first.stop()
+        second.stop()
+        run_ottla("repair", "--data-dir", str(third.data_dir))
+        for broker in brokers:
+            expect("format once the WAL is empty", format_of(broker), 1)
+            broker.binary = old
+        cluster.start()
+        all_there(cluster, ledger, f"{TOPIC}, back with the released version")
+    finally:
+        cluster.remove()
 
 
 def transact(at: Ottla, value: str) -> subprocess.CompletedProcess[str]:
@@ -86,7 +127,7 @@ def founded(home: Path, port: int, third: Path | None) -> None:
     cluster.brokers[3].binary = third
     try:
         cluster.start()
-        expect("formats of a new cluster", formats(cluster), [f"format_version = {1 if third else 2}"] * 3)
+        has_formats(cluster, 1 if third else 2, "in a new cluster")
         has_no_transactions(cluster.brokers[1]) if third else has_transactions(cluster)
         say(f"founded {'with' if third else 'without'} a released seed")
     finally:
@@ -114,9 +155,9 @@ def raise_level(cluster: Cluster) -> None:
     upgrade(first, this, 0, READY)
     for broker in cluster.brokers.values():
         has_no_transactions(broker)
-    expect("formats before it is raised", formats(cluster), ["format_version = 1"] * 3)
+    has_formats(cluster, 1, "before the level is raised")
     upgrade(first, this, 0, RAISED, "--apply")
-    expect("formats", formats(cluster), ["format_version = 2"] * 3)
+    has_formats(cluster, 2, "after the level is raised")
     has_transactions(cluster)
     for broker in cluster.brokers.values():
         upgrade(broker, this, 0, NOTHING)
@@ -161,6 +202,7 @@ def run(home: Path, port: int, settings: Settings) -> bool:
     assert settings.old, "the released binary is named by --old"
     founded(home / "new", port, None)
     founded(home / "mixed", port, settings.old)
+    goes_back(home / "back", port, settings.old)
     if settings.next:
         superseded(home / "next", port, settings.next)
     cluster = Cluster(home / "released", port=port)

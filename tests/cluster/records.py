@@ -43,6 +43,9 @@ class Settings:
     next: Path | None = None
     """A binary that knows one level more than a normal build."""
     bank_seconds: float = 0.0
+    resting: int = 0
+    """How many partitions rest beside the load."""
+    rest_every: int = 1
 
 
 class Rounds:

@@ -32,7 +32,10 @@ def recover(cluster: Cluster, number: int, *arguments: str) -> tuple[int, str]:
 
 
 def contents(home: Path) -> dict[str, bytes]:
-    return {str(path.relative_to(home)): path.read_bytes() for path in sorted(home.rglob("*")) if path.is_file()}
+    """A directory's files, but for what a replay changes, which comes before any look: the WAL and the format number."""
+    files = [path for path in sorted(home.rglob("*")) if path.is_file() and not path.match("wal.[01]")]
+    found = {str(path.relative_to(home)): path.read_bytes() for path in files}
+    return found | {"identity.toml": found["identity.toml"].partition(b"\n")[2]}
 
 
 def said(outcome: tuple[int, str], code: int, *words: str) -> None:

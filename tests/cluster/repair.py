@@ -7,6 +7,7 @@ import mmap
 import os
 import random
 import re
+import signal
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -57,6 +58,18 @@ def flip(file: Path, position: int, bit: int) -> None:
         os.close(descriptor)
 
 
+def flip_copy(broker: Ottla, segment: Path, position: int, bit: int) -> None:
+    """Flip a segment's bit in the WAL's copy of its entry, if there is one: a start would heal the segment from it."""
+    for entry in entries([segment]).values():
+        if position < len(entry):
+            for file in broker.wal_files():
+                if (at := file.read_bytes().find(entry)) >= 0:
+                    flip(file, at + position, bit)
+                    say(f"flipped bit {bit} of byte {at + position} of {file.name}")
+            return
+        position -= len(entry)
+
+
 @dataclass
 class Struck:
     """A damaged file, and what was in it before."""
@@ -79,6 +92,8 @@ def strike(cluster: Cluster, number: int, partition: int, draw: random.Random, n
     blocks = (len(before) // 2 if newest else len(before)) // BLOCK
     position, bit = draw.randrange(blocks * BLOCK), draw.randrange(8)
     struck = Struck(number, file, before, time.monotonic(), broker.log().count(MENDED))
+    if broker.exit_code(0) == -signal.SIGKILL:
+        flip_copy(broker, file, position, bit)
     flip(file, position, bit)
     say(f"broker {number}, partition {partition}: flipped bit {bit} of byte {position} of {file.name}, {len(before)} bytes")
     return struck

@@ -49,6 +49,8 @@ class Upgrade(Rounds):
         self.kept: list[Kept] = []
         self.wrong: list[str] = []
         self.groups: list[Groups] = []
+        self.kept_out = False
+        """Whether the released version has met the directory of a crash: every run has that once at least."""
         for broker in cluster.brokers.values():
             broker.binary = settings.old
 
@@ -73,8 +75,14 @@ class Upgrade(Rounds):
         broker = self.cluster.brokers[victim]
         promised = [groups.promised() for groups in self.groups]
         # A killed broker reads its logs back entry by entry, a stopped one its checkpoints.
-        killed = self.draw.random() < 0.5
+        killed = self.draw.random() < 0.5 or not (broker.binary or self.kept_out)
         broker.kill() if killed else broker.stop()
+        if killed and not broker.binary:
+            level.crash_keeps_out(broker, self.settings.old)
+            self.kept_out = True
+            broker.start()
+            broker.stop()
+        expect("format between two versions", level.format_of(broker), 1)
         self.other_version(broker)
         self.back_at = time.monotonic()
         ready = broker.start()

@@ -2,50 +2,58 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 import subprocess
 import time
 from pathlib import Path
 
 from context import Context
+from power_cut import Machine
 
 from harness.brokers import Ottla, ottla_binary
 from harness.wire import CORRUPT_MESSAGE, LATEST, Wire, batch_of, batches
 
 TOPIC, RECORDS, SEGMENT_BYTES = "flipped", 100, 1 << 20
 VALUE_BYTES = 50_000
+SMALL_BYTES, IN_WAL = 1000, 80
+"""The size of records that go through the WAL, and the offset of the damaged one among them."""
 SEALED, ACTIVE = 30, 97
 """Offsets of the damaged records: far before the last roll, and after it but not the last."""
 MARK_SECONDS = 3.0
 """After so long an idle broker has recorded how far it has synced."""
 
 
-def content(offset: int) -> bytes:
-    return random.Random(offset).randbytes(VALUE_BYTES)
+def content(offset: int, size: int) -> bytes:
+    return random.Random(offset).randbytes(size)
 
 
-def flip(data: Path, offset: int) -> tuple[Path, int]:
+def segments(data: Path) -> list[Path]:
+    return sorted((data / "topics").rglob("*.log"))
+
+
+def flip(files: list[Path], offset: int, size: int = VALUE_BYTES) -> tuple[Path, int]:
     """Change one bit in the middle of a stored record; the file and the position."""
-    sought = content(offset)[VALUE_BYTES // 2 : VALUE_BYTES // 2 + 64]
-    for file in sorted(path for path in (data / "topics").rglob("*") if path.is_file()):
+    sought = content(offset, size)[size // 2 : size // 2 + 64]
+    for file in files:
         at = file.read_bytes().find(sought)
         if at >= 0:
             with open(file, "r+b") as opened:
                 opened.seek(at)
                 opened.write(bytes([sought[0] ^ 4]))
             return file, at
-    raise AssertionError(f"record {offset} is in no file below {data}/topics")
+    raise LookupError(f"record {offset} is in none of {[file.name for file in files]}")
 
 
-def write_all(broker: Ottla) -> None:
+def write_all(broker: Ottla, size: int = VALUE_BYTES) -> None:
     with Wire(broker.bootstrap) as wire:
         assert wire.create_topic(TOPIC, 1, segment_bytes=str(SEGMENT_BYTES), retention_ms="-1") == 0
         for offset in range(RECORDS):
-            got = wire.produce(TOPIC, 0, batch_of([content(offset)], 1_600_000_000_000 + offset))
+            got = wire.produce(TOPIC, 0, batch_of([content(offset, size)], int(time.time() * 1000)))
             assert got == (0, offset), f"produce answers {got}, not offset {offset}"
 
 
-def read_all(broker: Ottla, damaged: int) -> None:
+def read_all(broker: Ottla, damaged: int | None, size: int = VALUE_BYTES) -> None:
     """Every other record is served whole. The damaged one gives CORRUPT_MESSAGE and none of its bytes."""
     wrong = []
     with Wire(broker.bootstrap) as wire:
@@ -56,7 +64,7 @@ def read_all(broker: Ottla, damaged: int) -> None:
             if offset == damaged:
                 if code != CORRUPT_MESSAGE or served:
                     wrong.append(f"the damaged offset {offset} answers {code} with {len(data)} bytes")
-            elif code or not served or served[0].base_offset != offset or content(offset) not in served[0].raw:
+            elif code or not served or served[0].base_offset != offset or content(offset, size) not in served[0].raw:
                 wrong.append(f"offset {offset} answers {code} with {len(data)} bytes")
         for offset in range(0, RECORDS, 7):
             _, _, data = wire.fetch(TOPIC, 0, offset)
@@ -112,7 +120,7 @@ def one_case(context: Context, name: str, damaged: int, killed: bool, drop_cache
         broker.kill()
     else:
         broker.stop()
-    file, position = flip(data, damaged)
+    file, position = flip(segments(data), damaged)
     if drop_caches:
         subprocess.run(["sync"], check=True)
         Path("/proc/sys/vm/drop_caches").write_text("3\n")
@@ -142,3 +150,36 @@ def a_flipped_bit_is_reported_and_never_served(context: Context) -> None:
             print(f"{name}: FAILED: {failure}", flush=True)
             failures.append(name)
     assert not failures, f"failed: {'; '.join(failures)}"
+
+
+def one_good_copy_is_enough(context: Context) -> None:
+    """A small record is in its segment and in the WAL. Damage to one copy costs nothing; without a good one it costs
+    that record, and none of those behind it."""
+    for place in ("segment", "wal"):
+        broker = context.ottla(context.home / place)
+        broker.start()
+        write_all(broker, SMALL_BYTES)
+        broker.kill()
+        file, position = flip(broker.wal_files() if place == "wal" else segments(broker.data_dir), IN_WAL, SMALL_BYTES)
+        broker.start()
+        read_all(broker, None, SMALL_BYTES)
+        broker.stop()
+        print(f"killed, {file.name} at {position}: all is served", flush=True)
+    the_only_copy_is_damaged(context)
+
+
+def the_only_copy_is_damaged(context: Context) -> None:
+    machine = Machine(context, durable=True)
+    broker = machine.broker
+    assert isinstance(broker, Ottla)
+    write_all(broker, SMALL_BYTES)
+    machine.cut()
+    file, position = flip(broker.wal_files(), IN_WAL, SMALL_BYTES)
+    # The kernel may have written the segment back before the cut.
+    with contextlib.suppress(LookupError):
+        flip(segments(broker.data_dir), IN_WAL, SMALL_BYTES)
+    said = len(broker.log())
+    broker.start()
+    read_all(broker, IN_WAL, SMALL_BYTES)
+    require_reported(broker, said, max(segments(broker.data_dir), key=lambda path: path.stat().st_size))
+    print(f"power cut, {file.name} at {position}: reported, and all else is served", flush=True)

@@ -8,7 +8,7 @@ import time
 from cluster.records import Rounds, Settings
 from context import Context
 from device import BootId, Filesystem
-from power_cut import CUTS_TRIED, stopped
+from power_cut import CUTS_TRIED, require_wal_in_use, stopped
 
 from harness import check
 from harness.brokers import Ottla
@@ -16,7 +16,7 @@ from harness.cluster import Cluster
 from harness.load import Load
 from harness.routes import Routes
 
-PARTITIONS, ACKED_A_SECOND = 16, 2_000
+PARTITIONS = 16
 IMAGE_MIB = 2048
 LOST_AFTER = 20_000
 """Acknowledged records before page-cache brokers are cut: some of them are not synced yet."""
@@ -74,6 +74,8 @@ class Cuts(Rounds):
 
     def strike(self, victim: int) -> str:
         numbers = self.cluster.ids if len(self.rows) % 2 == 0 else [victim]
+        for number in numbers:
+            require_wal_in_use(self.cluster.brokers[number])
         began = time.monotonic()
         self.cluster.cut(*numbers)
         self.back_at = time.monotonic()
@@ -84,10 +86,10 @@ class Cuts(Rounds):
 
 
 def nothing_acknowledged_is_lost(context: Context) -> None:
-    """Cuts under load, by turns of all brokers and of one: twice as many rounds as are asked for."""
+    """Cuts under small writes, by turns of all brokers and of one: twice as many rounds as are asked for."""
     seed = random.randrange(1 << 32)
     print(f"seed {seed}", flush=True)
-    settings = Settings(2 * context.rounds, PARTITIONS, ACKED_A_SECOND, random.Random(seed), aims=False)
+    settings = Settings(2 * context.rounds, PARTITIONS, context.a_second, random.Random(seed), aims=False)
     rounds = Cuts(Machines(context), settings)
     try:
         rounds.start()

@@ -17,6 +17,8 @@ class Context:
     rounds: int
     after: contextlib.ExitStack
     kind: str
+    a_second: int
+    """Records a second in loads of small writes."""
 
     @property
     def of_kafka(self) -> bool:

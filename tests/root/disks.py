@@ -13,7 +13,8 @@ from harness.load import Load
 from harness.wire import KAFKA_STORAGE_ERROR, Wire, batch_of
 
 PARTITIONS, SEGMENT_BYTES = 2, 1 << 20
-SMALL_MIB = 64
+SMALL_MIB = 128
+"""The WAL may take half of it, which retention cannot give back."""
 FILLER_BATCH = batch_of([bytes(250_000)], 1_600_000_000_000)
 FULL_SECONDS, ROOM_SECONDS, EXIT_SECONDS = 120.0, 180.0, 60.0
 STALLED_SECONDS = 3.0

@@ -12,12 +12,13 @@ from context import Context
 from device import BootId, Filesystem
 
 from harness import check
-from harness.brokers import Broker
+from harness.brokers import WAL_SYNCS, Broker
 from harness.load import Load
-from harness.table import render
+from harness.table import eventually, render
 from harness.wire import Wire
 
 PARTITIONS, ACKED_A_ROUND, SEGMENT_BYTES = 8, 10_000, 1 << 20
+PRODUCERS = 2
 IMAGE_MIB = 3072
 CUTS_TRIED = 50
 NOTICED = ("the page cache was lost since this partition was written to",)
@@ -30,6 +31,11 @@ def stopped(pid: int) -> bool:
         for task in os.listdir(f"/proc/{pid}/task")
     ]
     return set(states) <= {"T", "t"}
+
+
+def require_wal_in_use(broker: Broker) -> None:
+    before = broker.metric(WAL_SYNCS)
+    eventually("the load goes through the WAL", lambda: broker.metric(WAL_SYNCS) > before, True)
 
 
 class Machine:
@@ -67,23 +73,32 @@ class Machine:
         assert code == 0, f"CreateTopics answers {code}"
 
 
-def nothing_acknowledged_is_lost(context: Context) -> None:
+def no_small_write_is_lost(context: Context) -> None:
+    """Cuts under a load so slow that its writes are small: only the WAL has synced the last ones."""
+    nothing_acknowledged_is_lost(context, context.a_second)
+
+
+def nothing_acknowledged_is_lost(context: Context, a_second: int | None = None) -> None:
     """Cuts under load: producers retry, a reader records everything, and at the end each record is there once."""
     machine = Machine(context, durable=True)
     machine.filesystem.sync()
     machine.create("cut")
     bootstrap = machine.broker.bootstrap
-    load, tail = Load(bootstrap, "cut", PARTITIONS).start(), check.Tail(bootstrap, "cut", PARTITIONS)
+    a_round = a_second or ACKED_A_ROUND
+    load = Load(bootstrap, "cut", PARTITIONS, PRODUCERS, a_second and a_second // PRODUCERS).start()
+    tail = check.Tail(bootstrap, "cut", PARTITIONS)
     rows: list[tuple[object, ...]] = []
     for number in range(1, context.rounds + 1):
         before = load.ledger.acked
-        load.wait_acked(before + ACKED_A_ROUND, 180)
+        load.wait_acked(before + a_round, 180)
+        if a_second and not context.of_kafka:
+            require_wal_in_use(machine.broker)
         time.sleep(random.uniform(0, 0.3))
         machine.cut()
         acked = load.ledger.acked - before
         rows.append((number, acked, f"{machine.broker.start():.0f}", machine.repeated))
         print(f"cut {number}: {acked} acked, ready again in {rows[-1][2]} ms", flush=True)
-    load.wait_acked(load.ledger.acked + ACKED_A_ROUND, 180)
+    load.wait_acked(load.ledger.acked + a_round, 180)
     ledger = load.finish()
     seen = tail.finish(check.ends(bootstrap, "cut", PARTITIONS))
     verdict = check.judge(ledger, check.scan(bootstrap, "cut", PARTITIONS), seen)

@@ -12,12 +12,15 @@ from pathlib import Path
 from context import Context
 
 from harness import programs
+from harness.brokers import Broker
 from harness.wire import Wire, batch_of
 
 WRITES = ("pwritev", "pwritev2", "pwrite64", "writev", "write", "io_uring_enter")
 SYNCS = ("fdatasync", "fsync")
 SENDS = ("sendto", "sendmsg", "writev", "write")
 TRACED = ",".join(sorted({*WRITES, *SYNCS, *SENDS}))
+SMALL, LARGE = 3000, 50_000
+"""Bytes of a record that may be synced in the WAL, and of one that may not."""
 LINE = re.compile(r"^(?P<thread>\d+) +(?P<time>\d+\.\d+) (?P<rest>.*)$")
 BEGUN = re.compile(r"^(?P<name>\w+)\((?P<args>.*?)(?P<unfinished> <unfinished \.\.\.>)?$")
 RESUMED = re.compile(r"^<\.\.\. (?P<name>\w+) resumed>(?P<args>.*)$")
@@ -61,7 +64,7 @@ def calls(trace: str) -> list[Call]:
     return found
 
 
-def trace_one_produce(pid: int, bootstrap: str, output: Path) -> tuple[list[Call], int]:
+def trace_one_produce(pid: int, bootstrap: str, output: Path, size: int) -> tuple[list[Call], int]:
     """Trace a broker while one record is written with acks=all; the calls, and the client's port."""
     strace = programs.apt("strace", "strace")
     command = [
@@ -86,7 +89,7 @@ def trace_one_produce(pid: int, bootstrap: str, output: Path) -> tuple[list[Call
         time.sleep(1)
         with Wire(bootstrap) as wire:
             port = wire.socket.getsockname()[1]
-            code, _ = wire.produce("traced", 0, batch_of([b"x" * 3000], 1_600_000_000_000))
+            code, _ = wire.produce("traced", 0, batch_of([b"x" * size], int(time.time() * 1000)))
             assert code == 0, f"produce answers {code}"
             time.sleep(0.2)
     finally:
@@ -102,18 +105,30 @@ def the_sync_returns_before_the_reply(context: Context) -> None:
     broker.start()
     with Wire(broker.bootstrap) as wire:
         assert wire.create_topic("traced", 1) == 0
-        assert wire.produce("traced", 0, batch_of([b"first"], 1_600_000_000_000))[0] == 0
-    found, port = trace_one_produce(broker.pid, broker.bootstrap, context.home / "trace")
+        assert wire.produce("traced", 0, batch_of([b"first"], int(time.time() * 1000)))[0] == 0
+    for size in (SMALL, LARGE):
+        require_order(context, broker, data, size)
+
+
+def require_order(context: Context, broker: Broker, data: Path, size: int) -> None:
+    found, port = trace_one_produce(broker.pid, broker.bootstrap, context.home / "trace", size)
     held = "/traced-0/" if context.of_kafka else "/topics/"
-    in_topic = [call for call in found if str(data) in call.target and held in call.target]
-    writes = [call for call in in_topic if call.name in WRITES and call.result >= 3000]
+    written = [call for call in found if str(data) in call.target and call.name in WRITES and call.result >= size]
+    writes = [call for call in written if held in call.target]
     replies = [call for call in found if call.name in SENDS and f":{port}]" in call.target and call.result > 0]
     assert writes, f"no write of the record was seen among {len(found)} calls"
     assert replies, f"no reply to port {port} was seen among {len(found)} calls"
     write, reply = writes[0], replies[0]
-    syncs = [call for call in in_topic if call.name in SYNCS and call.target == write.target and call.result == 0]
-    between = [call for call in syncs if write.ended <= call.began and call.ended <= reply.began]
-    for call in (write, *syncs[:3], reply):
+    copies = [write]
+    if size == SMALL:
+        copies += [call for call in written if "/wal." in call.target and write.began <= call.began <= reply.began]
+    syncs = [
+        call
+        for call in found
+        if call.name in SYNCS and call.result == 0
+        if any(call.target == copy.target and copy.ended <= call.began for copy in copies)
+    ]
+    for call in (*copies, *syncs[:3], reply):
         print(f"{call.name:<10} {call.target[-60:]:<60} {(call.began - write.began) * 1e6:8.0f} to "
               f"{(call.ended - write.began) * 1e6:8.0f} us")  # fmt: skip
-    assert between, "the reply began before a sync of the written file had returned"
+    assert any(call.ended <= reply.began for call in syncs), "the reply began before a sync of the written file had returned"
