@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::future::poll_immediate;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
@@ -26,6 +27,7 @@ use super::memory::MemoryPermit;
 use super::reply::{ConnectionError, Reply, Slot};
 use super::stop::Stop;
 use crate::net::{Connection, Reader, Writer};
+use crate::protocol::api::ApiKey;
 use crate::protocol::frame::{self, SIZE_BYTES};
 
 /// Replies that may wait in a connection. The client's further requests wait in the socket.
@@ -292,23 +294,35 @@ async fn write_replies(
     mut writer: Writer,
     mut queue: mpsc::Receiver<Queued>,
 ) -> Result<(), ConnectionError> {
+    // Small answers to Produce that are ready. One sync ends several at a time, which then share a write.
+    let mut gathered: Vec<Bytes> = Vec::new();
     while let Some(queued) = queue.recv().await {
+        let is_produce = queued.api_key == ApiKey::Produce.key();
         let reply = match queued.slot {
             Slot::Ready(reply) => reply,
-            Slot::Later(future) => {
-                let reply = future.await;
+            Slot::Later(mut future) => {
+                let ready = if is_produce && !gathered.is_empty() { poll_immediate(&mut future).await } else { None };
+                let reply = match ready {
+                    Some(reply) => reply,
+                    None => {
+                        write_all(context, &mut writer, std::mem::take(&mut gathered)).await?;
+                        future.await
+                    }
+                };
                 context.metrics.answered(queued.api_key, queued.read_at.elapsed());
                 reply
             }
         };
-        match reply {
-            Reply::Frame(slices) => write_all(context, &mut writer, slices).await?,
-            Reply::Last(slices) => {
-                write_all(context, &mut writer, slices).await?;
-                break;
-            }
-            Reply::Nothing => {}
-            Reply::Close => break,
+        let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
+        if let Reply::Frame(slices) | Reply::Last(slices) = reply {
+            gathered.extend(slices);
+        }
+        let is_small = || gathered.iter().map(Bytes::len).sum::<usize>() < REPLY_BYTES_COUNTED;
+        if is_last || queue.is_empty() || !is_produce || !is_small() {
+            write_all(context, &mut writer, std::mem::take(&mut gathered)).await?;
+        }
+        if is_last {
+            break;
         }
     }
     Ok(writer.shutdown().await?)

@@ -28,7 +28,7 @@ pub enum Reply {
 pub enum Slot {
     /// Ready.
     Ready(Reply),
-    /// Ready when the future is; it is polled once all earlier replies are written.
+    /// Ready when the future is; it is polled once all earlier replies are ready.
     Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
 }
 
