@@ -31,6 +31,10 @@ const BYTES_MAX: usize = 8 << 20;
 /// A peer that does not answer a request for this long is gone. Far longer than a slow sync.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// How long the news that records are committed waits for the next entries, which carry it, too. No client waits for a
+/// follower to apply records, and a request of its own would double the messages of a busy group.
+const NOTICE_WAITS: Duration = Duration::from_millis(50);
+
 /// One answer, or why there are no more.
 pub(super) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
@@ -55,6 +59,11 @@ struct State<S> {
     sent_bytes: usize,
     /// Looks whether the peer still answers. One timer, reset when it fires and not with each request.
     watch: Pin<Box<Sleep>>,
+    /// Whether the last request had records. Heartbeats and probes have sessions of their own.
+    after_records: bool,
+    /// A request without entries that waits, and until when. openraft matches answers by their log ids, and misses none.
+    notice: Option<AppendEntriesRequest<TypeConfig>>,
+    notice_due: Pin<Box<Sleep>>,
     over: bool,
 }
 
@@ -62,6 +71,7 @@ enum Event {
     Reply(Option<super::proto::AppendReply>),
     Allowed(Budget),
     Request(Option<AppendEntriesRequest<TypeConfig>>),
+    NoticeDue,
     Silence,
 }
 
@@ -79,6 +89,9 @@ where
         sent: VecDeque::new(),
         sent_bytes: 0,
         watch: Box::pin(tokio::time::sleep(PATIENCE)),
+        after_records: false,
+        notice: None,
+        notice_due: Box::pin(tokio::time::sleep(NOTICE_WAITS)),
         over: false,
     };
     futures::stream::unfold(state, |mut state| async move {
@@ -97,7 +110,7 @@ where
             return None;
         }
         loop {
-            if self.requests.is_none() && self.next.is_none() && self.sent.is_empty() {
+            if self.requests.is_none() && self.notice.is_none() && self.next.is_none() && self.sent.is_empty() {
                 return None;
             }
             match self.event().await {
@@ -129,32 +142,52 @@ where
                     self.sent_bytes += bytes;
                 }
                 Event::Request(None) => self.requests = None,
+                Event::Request(Some(request)) if request.entries.is_empty() && self.after_records => {
+                    self.notice = Some(request);
+                    self.notice_due.as_mut().reset(Instant::now() + NOTICE_WAITS);
+                }
+                Event::NoticeDue => {
+                    let notice = self.notice.take().expect("it was waited for");
+                    if let Err(why) = self.prepare(notice) {
+                        return Some(self.end(why));
+                    }
+                }
                 Event::Request(Some(request)) => {
-                    let fills = self.route.fills(&request);
-                    if !self.is_on_its_way() {
-                        return Some(self.end("no address of it is known"));
+                    self.notice = None;
+                    if let Err(why) = self.prepare(request) {
+                        return Some(self.end(why));
                     }
-                    let session = self.session.as_ref().expect("it is on its way");
-                    let mut frame = wire::put_append(session.number(), request);
-                    frame.target = self.target.take().map(Into::into);
-                    let bytes = wire::size_bytes(&frame);
-                    if bytes + FRAME_BYTES > MESSAGE_BYTES_MAX {
-                        // It would break the stream, for all groups. Such an entry cannot be written any more.
-                        return Some(self.end("an entry is too large to be sent"));
-                    }
-                    let catches_up = self.sent_bytes + bytes > LIVE_BYTES_MAX;
-                    let pace = fills.then(|| self.route.peers.pace().take(bytes));
-                    let budget = session.link().budget(bytes, catches_up);
-                    let waiting = async move {
-                        if let Some(turn) = pace {
-                            turn.await;
-                        }
-                        budget.await
-                    };
-                    self.next = Some((frame, bytes, Box::pin(waiting)));
                 }
             }
         }
+    }
+
+    /// Makes a request the next one, or returns why it cannot be sent.
+    fn prepare(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), &'static str> {
+        let fills = self.route.fills(&request);
+        if !self.is_on_its_way() {
+            return Err("no address of it is known");
+        }
+        let session = self.session.as_ref().expect("it is on its way");
+        let mut frame = wire::put_append(session.number(), request);
+        frame.target = self.target.take().map(Into::into);
+        self.after_records = wire::has_records(&frame);
+        let bytes = wire::size_bytes(&frame);
+        if bytes + FRAME_BYTES > MESSAGE_BYTES_MAX {
+            // It would break the stream, for all groups. Such an entry cannot be written any more.
+            return Err("an entry is too large to be sent");
+        }
+        let catches_up = self.sent_bytes + bytes > LIVE_BYTES_MAX;
+        let pace = fills.then(|| self.route.peers.pace().take(bytes));
+        let budget = session.link().budget(bytes, catches_up);
+        let waiting = async move {
+            if let Some(turn) = pace {
+                turn.await;
+            }
+            budget.await
+        };
+        self.next = Some((frame, bytes, Box::pin(waiting)));
+        Ok(())
     }
 
     /// Returns whether a session carries the next request. Opens a new one if there is none, or if the last one ended
@@ -170,7 +203,10 @@ where
 
     async fn event(&mut self) -> Event {
         let has_room = self.sent.len() < REQUESTS_MAX && self.sent_bytes < BYTES_MAX && self.next.is_none();
-        let Self { session, requests, route, next, sent, watch, .. } = self;
+        let Self { session, requests, route, next, sent, watch, notice, notice_due, .. } = self;
+        if requests.is_none() && notice.is_some() {
+            return Event::NoticeDue;
+        }
         let request = async {
             match requests {
                 Some(requests) if has_room => reading_for(route, requests.next()).await,
@@ -208,6 +244,7 @@ where
             reply = reply => Event::Reply(reply),
             budget = allowed => Event::Allowed(budget),
             request = request => Event::Request(request),
+            () = notice_due, if notice.is_some() => Event::NoticeDue,
             () = silence => Event::Silence,
         }
     }
