@@ -53,7 +53,7 @@ pub fn end_soon(code: Exit) {
 /// If the thread cannot be started.
 pub fn start_watchdog(runtime: Handle, context: Arc<Context>) -> std::io::Result<()> {
     let watch = move || {
-        let ask = move || drop((context.controller.leader(), context.brokers(), context.replicas.all().len()));
+        let ask = move || drop((context.controller.leader(), context.brokers(), context.replicas.counts()));
         if !wait_until_stuck(&runtime, ASK_EVERY, ask, waits_for_disk) {
             return;
         }

@@ -110,7 +110,7 @@ impl Node {
                 biased;
                 Some(Ok(peer)) = beats.join_next(), if !beats.is_empty() => rounds.answered(peer),
                 () = self.news.notified() => rounds.early.extend(peers),
-                () = tokio::time::sleep_until(rounds.wake(claims)) => {}
+                () = tokio::time::sleep_until(rounds.wake(claims)), if !peers.is_empty() => {}
             }
         }
     }
@@ -118,7 +118,7 @@ impl Node {
     /// Notes that the broker's other work goes on, and checks that its beats do.
     pub(super) fn turn(&self, beats: &mut Watchdog, is_look: bool) {
         self.work_turns.fetch_add(1, Ordering::Relaxed);
-        if is_look && beats.still(self.beat_rounds.load(Ordering::Relaxed)) == BEATS_STILL_MAX {
+        if is_look && self.has_peers() && beats.still(self.beat_rounds.load(Ordering::Relaxed)) == BEATS_STILL_MAX {
             broken("the thread that sends beats stands still");
         }
     }

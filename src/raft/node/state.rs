@@ -26,6 +26,8 @@ use crate::sync::{Mutex, MutexGuard, end_broker_on_panic, order};
 /// How often the time is looked at while some group has no leader.
 const ORPHANS_EVERY: Duration = Duration::from_millis(10);
 
+/// How often a broker without peers looks at its groups: no other one could lead them.
+const LOOK_WITHOUT_PEERS: Duration = Duration::from_secs(1);
 /// Each look checks one in this many claimed groups, in turns: whether its replica still works and leads.
 const CLAIM_TURNS: u32 = 5;
 /// Groups with one voter are checked in one of this many rounds: no other replica could lead them.
@@ -43,6 +45,8 @@ pub struct Node {
     pub(super) hook: OnceLock<ServingHook>,
     /// A claim is new, or a peer in doubt: beats are sent at once.
     pub(super) news: Notify,
+    /// The first peer was added.
+    first_peer: Notify,
     /// The runtime of the broker's work; none in tests that have no runtime.
     pub(super) work: Option<Handle>,
     /// Turns of the broker's work and of its beats: each side checks by the other's count that it goes on.
@@ -89,6 +93,7 @@ impl Node {
             serving,
             hook,
             news,
+            first_peer: Notify::new(),
             work,
             work_turns: AtomicU64::new(0),
             beat_rounds: AtomicU64::new(0),
@@ -251,7 +256,16 @@ impl Node {
     pub fn add_peer(&self, broker: BrokerId, address: &str) -> Result<(), tonic::transport::Error> {
         self.peers.set_address(broker, address)?;
         let now = self.now();
-        self.liveness().add_peer(broker, now);
+        let was_alone = {
+            let mut liveness = self.liveness();
+            let was_alone = liveness.peers().next().is_none();
+            liveness.add_peer(broker, now);
+            was_alone
+        };
+        if was_alone {
+            self.first_peer.notify_one();
+            self.news.notify_one();
+        }
         Ok(())
     }
 
@@ -398,7 +412,7 @@ impl Node {
             let is_look = Instant::now() >= next_look;
             self.turn(&mut turns, is_look);
             if is_look {
-                next_look = Instant::now() + BEAT_EVERY;
+                next_look = Instant::now() + if self.has_peers() { BEAT_EVERY } else { LOOK_WITHOUT_PEERS };
                 self.check_claims(count);
                 self.refresh_all();
                 if count.is_multiple_of(LAG_EVERY) {
@@ -413,7 +427,10 @@ impl Node {
             }
             let wake = if has_orphans { next_look.min(Instant::now() + ORPHANS_EVERY) } else { next_look };
             let suspects_at = self.liveness().suspects_at().map(|at| self.born + at);
-            tokio::time::sleep_until(suspects_at.map_or(wake, |at| wake.min(at))).await;
+            let wake = suspects_at.map_or(wake, |at| wake.min(at));
+            if tokio::time::timeout_at(wake, self.first_peer.notified()).await.is_ok() {
+                next_look = Instant::now();
+            }
         }
     }
 
