@@ -17,6 +17,7 @@ mod topic_defaults;
 mod transaction_metrics;
 pub mod unsafe_recover;
 mod upgrade;
+mod wal;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -41,7 +42,7 @@ use crate::raft::blocking::{DiskStopped, on_disk};
 use crate::raft::{FatalHook, Flusher, Node, Peers};
 use crate::server::{self, Context};
 use crate::sync::Mutex;
-pub use env::Env;
+pub use env::{Env, Tuning};
 pub use error::BrokerError;
 use identity::{DataDir, Founding, IdentityError, LifeState};
 use membership::Membership;
@@ -80,6 +81,14 @@ impl Broker {
     /// # Errors
     /// What is wrong, where, and what to do about it.
     pub async fn start(config: Config, env: Env) -> Result<Self, BrokerError> {
+        Self::start_tuned(config, env, Tuning::default()).await
+    }
+
+    /// As [`Broker::start`], with other sizes and times.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn start_tuned(config: Config, env: Env, tuning: Tuning) -> Result<Self, BrokerError> {
         let (stop, stopping) = watch::channel(false);
         let listen = config.kafka.listen.to_string();
         let refused = |source| BrokerError::Listen { address: listen.clone(), what: "Kafka clients", source };
@@ -88,7 +97,7 @@ impl Broker {
         let disk = Arc::clone(&env.disk);
         let stored = on_disk(&env.disk, Lane::Read, move || identity::stored(&disk)).await??;
         let port = membership::Port::open(&config, &env, stored.as_ref()).await?;
-        let parts = Parts::open(&config, &env, kafka_address, port.as_ref(), stored.is_none()).await?;
+        let parts = Parts::open(&config, &env, tuning, kafka_address, port.as_ref(), stored.is_none()).await?;
         let Parts { home, membership, partitions, .. } = &parts;
         parts.serve_as_elected();
         if let Some(port) = &port {
@@ -101,7 +110,7 @@ impl Broker {
         let (expel, expelled) = watch::channel(None);
         let mut reconciled = Reconciled::new(expel);
         reconcile(partitions, &mut reconciled).await;
-        parts.start_tasks(&config, reconciled, &stopping);
+        parts.start_tasks(&config, tuning, reconciled, &stopping);
         if port.is_some() {
             health::hear_of_leaders(&partitions.node, &partitions.controller).await;
         }
@@ -169,6 +178,7 @@ impl Parts {
     async fn open(
         config: &Config,
         env: &Env,
+        tuning: Tuning,
         kafka_address: SocketAddr,
         port: Option<&membership::Port>,
         is_new: bool,
@@ -182,8 +192,7 @@ impl Parts {
         };
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
         let (metrics, clean) = (Arc::new(Metrics::new(&api_names(), &error_names())), home.was_clean());
-        let flusher =
-            Flusher::new(Arc::clone(&env.disk), Arc::clone(&metrics), mark_failed(&home, env)).watch(&journal);
+        let flusher = start_flusher(env, tuning, &home, &metrics, random.random()).await?.watch(&journal);
         let (tasks, seed) = (Arc::<Tasks>::default(), random.random());
         let node = start_node(config, env, &home, port, &known, &tasks)?;
         let replica_repair = partitions::online_repair::ReplicaRepair::new(&metrics, &node);
@@ -247,12 +256,13 @@ impl Parts {
     }
 
     /// Starts the tasks that go on until `stopping` turns true.
-    fn start_tasks(&self, config: &Config, reconciled: Reconciled, stopping: &watch::Receiver<bool>) {
+    fn start_tasks(&self, config: &Config, tuning: Tuning, reconciled: Reconciled, stopping: &watch::Receiver<bool>) {
         let Self { membership, partitions, reassignment, .. } = self;
         let Partitions { tasks, disk, controller, replicas, metrics, .. } = &**partitions;
         let idle = Duration::from_secs(config.limits.producer_idle_seconds.into());
         tasks.spawn(partitions::reconcile::run(Arc::clone(partitions), reconciled, stopping.clone()));
         tasks.spawn(partitions::housekeeping::run(Arc::clone(partitions), idle, stopping.clone()));
+        tasks.spawn(partitions::rest::run(Arc::clone(partitions), tuning.rest_after, stopping.clone()));
         let repair = Arc::clone(&partitions.replica_repair);
         let (controller, replicas) = (Arc::clone(controller), Arc::clone(replicas));
         let scrub = partitions::scrub::Scrub {
@@ -333,20 +343,24 @@ impl Parts {
         let logs: Vec<_> = replicas.open().iter().map(|replica| Arc::clone(replica.log())).collect();
         let controllers = Arc::clone(controller.log());
         let (tell, synced) = tokio::sync::oneshot::channel();
+        let closing = Arc::clone(flusher);
         let sealed = on_disk(disk, Lane::Flush, move || {
+            closing.close_wal()?;
             logs.iter().chain([&controllers]).try_for_each(|log| log.close_cleanly())
         })
         .await?;
         journal.sync_all(Box::new(move |outcome| drop(tell.send(outcome))));
         let synced = synced.await.map_err(|_| DiskStopped)?;
         match (sealed, synced) {
-            (Ok(()), Ok(())) if !flusher.is_dead() => match self.partitions.unopened() {
-                None => Ok(self.home.record(LifeState::Clean, boot_id)?),
-                Some(id) => {
-                    tracing::warn!(partition = %id, "a partition was never opened: the next start reads back what all of them end with");
-                    Ok(())
+            (Ok(()), Ok(())) if !flusher.is_dead() => {
+                match self.partitions.unopened() {
+                    None => self.home.record(LifeState::Clean, boot_id)?,
+                    Some(id) => {
+                        tracing::warn!(partition = %id, "a partition was never opened: the next start reads back what all of them end with");
+                    }
                 }
-            },
+                Ok(self.home.note_wal(false)?)
+            }
             (Err(error), _) => Err(BrokerError::Controller(format!("seal the logs: {error}"))),
             (_, Err(error)) => Err(BrokerError::Journal(error.into())),
             (Ok(()), Ok(())) => Err(DiskStopped.into()),
@@ -396,13 +410,15 @@ async fn open_data_dir(
     founding: Founding,
 ) -> Result<(Arc<DataDir>, Arc<Journal>, Arc<PageCacheTopics>), BrokerError> {
     let (disk, name, boot_id) = (Arc::clone(&env.disk), config.cluster.name.clone(), env.boot_id.clone());
-    let broker = config.broker.id;
+    let (broker, flaws) = (config.broker.id, env.flaws);
     let (home, journal, page_cache_topics) = on_disk(&env.disk, Lane::Read, move || -> Result<_, BrokerError> {
         let home = DataDir::open(Arc::clone(&disk), broker, &name, founding)?;
         let journal = open_journal(&disk, &home)?;
         if !home.lost_page_cache(&boot_id) {
             home.record(LifeState::Running, &boot_id)?;
         }
+        // After the record: if a sync fails here, the next start has to know.
+        wal::replay(&disk, &journal, flaws).inspect_err(|_| drop(home.record_failure()))?;
         Ok((Arc::new(home), journal, Arc::new(PageCacheTopics::read(disk)?)))
     })
     .await??;
@@ -411,6 +427,24 @@ async fn open_data_dir(
         tracing::info!(%data_dir, cluster, "founded a cluster of this broker alone: there was nothing in the data directory");
     }
     Ok((home, journal, page_cache_topics))
+}
+
+/// Starts the flusher, with an empty write-ahead log whose first epoch is `epoch`.
+async fn start_flusher(
+    env: &Env,
+    tuning: Tuning,
+    home: &Arc<DataDir>,
+    metrics: &Arc<Metrics>,
+    epoch: u64,
+) -> Result<Arc<Flusher>, BrokerError> {
+    let flusher = Flusher::new(Arc::clone(&env.disk), Arc::clone(metrics), mark_failed(home, env));
+    let (disk, flaws) = (Arc::clone(&env.disk), env.flaws);
+    if let Some(wal) =
+        on_disk(&env.disk, Lane::Read, move || wal::open(&disk, tuning.wal_file_bytes, epoch, flaws)).await??
+    {
+        flusher.use_wal(wal);
+    }
+    Ok(flusher)
 }
 
 fn open_journal(disk: &Arc<dyn Disk>, home: &DataDir) -> Result<Arc<Journal>, BrokerError> {

@@ -59,6 +59,14 @@ pub enum Flaw {
     MarkerWithoutNumber,
     /// OffsetFetch does not wait for offsets that pend, whatever the client requires.
     UnstableOffsetsFetched,
+    /// A replay of the write-ahead log takes frames of earlier epochs, too.
+    WalStaleFrameTaken,
+    /// A file of the write-ahead log is used again before the segments of its records are synced.
+    WalReusedEarly,
+    /// A small append is acknowledged through the write-ahead log, while a large one before it is not durable.
+    WalOvertakes,
+    /// A replay writes records from before a truncation into the file that has superseded theirs.
+    WalOverTruncation,
 }
 
 /// The bug that is planted in a broker, if any.

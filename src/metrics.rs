@@ -102,6 +102,8 @@ pub struct Metrics {
     fetch_bytes: Counter,
     flush_duration: Histogram,
     flush_bytes: Histogram,
+    wal_syncs: Counter,
+    wal_bytes: Counter,
     /// How often the start of a partition's log moved: retention and DeleteRecords.
     pub log_start_moves: Counter,
     /// Writes refused because the disk had no room.
@@ -116,6 +118,8 @@ pub struct Metrics {
     pub rewritten_entries: Counter,
     /// Partitions of this broker that are served.
     pub partitions_online: Gauge,
+    /// Those of them whose Raft core rests.
+    pub partitions_resting: Gauge,
     /// Partitions of this broker that are not served, since their log or replica has failed.
     pub partitions_offline: Gauge,
     partitions_compared: Counter,
@@ -159,7 +163,12 @@ impl Metrics {
         let scrubbed_bytes = bytes(log, "scrubbed", "Bytes read in the background to find damage");
         let what = "Entries damaged on the device and whole in memory, written again";
         let rewritten_entries = counter(log, "rewritten_entries", what);
+        let wal = registry.sub_registry_with_prefix("wal");
+        let wal_syncs = counter(wal, "syncs", "Syncs of the write-ahead log");
+        let wal_bytes = counter(wal, "bytes", "Bytes of entries that the write-ahead log made durable");
+
         let partitions = registry.sub_registry_with_prefix("partitions");
+        let partitions_resting = gauge(partitions, "resting", "Served partitions whose Raft core rests");
         let partitions_online = gauge(partitions, "online", "Partitions of this broker that are served");
         let partitions_offline = gauge(partitions, "offline", "Partitions of this broker that are not served");
         let what = "Comparisons of a partition with what the cluster has decided about it";
@@ -181,6 +190,9 @@ impl Metrics {
             fetch_bytes,
             flush_duration,
             flush_bytes,
+            wal_syncs,
+            wal_bytes,
+            partitions_resting,
             log_start_moves,
             storage_full,
             corrupt_ranges,
@@ -255,6 +267,13 @@ impl Metrics {
     pub fn flushed(&self, took: Duration, bytes: u64) {
         self.flush_duration.observe_duration(took);
         self.flush_bytes.observe(bytes);
+    }
+
+    /// Counts a flush of several logs through the write-ahead log.
+    pub fn flushed_to_wal(&self, took: Duration, bytes: u64) {
+        self.flushed(took, bytes);
+        self.wal_syncs.inc();
+        self.wal_bytes.inc_by(bytes);
     }
 
     /// Counts partitions that were compared with what the cluster has decided about them.

@@ -77,6 +77,12 @@ pub mod order {
         Log,
         /// The segments whose whole index is in memory.
         Loaded,
+        /// The write-ahead log, held by the thread that recycles one of its files.
+        WalRecycling,
+        /// Its files, held by the thread that writes a frame.
+        WalFiles,
+        /// The segments that it has records of.
+        WalSegments,
         /// One segment.
         Segment,
         /// The journal's file, held by the thread that commits.

@@ -35,7 +35,7 @@ const ROOMS: &[(&str, &[&str])] = &[
     ("flaws", &[]),
     ("admin", &["metrics", "net"]),
     ("protocol", &["ids"]),
-    ("log", &["ids", "protocol"]),
+    ("log", &["ids", "flaws", "protocol"]),
     ("machine", &["ids", "flaws", "protocol", "log"]),
     ("net", &["ids"]),
     ("raft", &["ids", "metrics", "clock", "flaws", "protocol", "log", "machine", "net"]),

@@ -1,11 +1,13 @@
 //! What a broker is given to reach disk, network, time and randomness.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::clock::Clock;
 use crate::coordinator::Tamper;
 use crate::flaws::Flaws;
 use crate::log::disk::Disk;
+use crate::log::wal;
 use crate::machine::groups::shard::GroupShard;
 use crate::net::Network;
 use crate::raft::FatalHook;
@@ -29,4 +31,20 @@ pub struct Env {
     pub tamper: Option<Arc<dyn Tamper<GroupShard>>>,
     /// The bug that a simulation plants; none otherwise.
     pub flaws: Flaws,
+}
+
+/// Sizes and times that no operator sets. Tests make them small, so that what is rare happens all the time.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Tuning {
+    /// The size of each file of the write-ahead log, up to the default. With 0, each log syncs its own files.
+    pub wal_file_bytes: u64,
+    /// For how long a partition is idle before its Raft core rests.
+    pub rest_after: Duration,
+}
+
+impl Default for Tuning {
+    fn default() -> Self {
+        Self { wal_file_bytes: wal::FILE_BYTES, rest_after: Duration::from_secs(60) }
+    }
 }

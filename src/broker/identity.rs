@@ -1,6 +1,6 @@
 //! Whose data directory this is, and how the broker's last run on it ended.
 //!
-//! `identity.toml` is written when a broker first uses the directory, and again before the cluster's level is raised.
+//! `identity.toml` is written when a broker first uses the directory, and again whenever its format changes.
 //! `life.toml` is replaced at each start and stop. It says under which boot of the kernel the broker ran, and whether
 //! it stopped cleanly. A directory with `topics/` or a journal but without an identity never gets a new one: something
 //! was lost, and starting over would lose the rest.
@@ -24,6 +24,10 @@ use crate::sync::{Mutex, order};
 /// The newest format of a data directory that this binary reads and writes. A directory's format is the level of what
 /// may be in it.
 pub const FORMAT_VERSION: u32 = Level::NEWEST.0;
+/// Added to the stored format while the write-ahead log may have records. Versions without one then refuse to start:
+/// they would cut off what it has acknowledged.
+const WITH_WAL: u32 = 1000;
+
 /// No file of this module is larger.
 const FILE_BYTES_MAX: usize = 64 << 10;
 const IDENTITY: &str = "identity.toml";
@@ -225,7 +229,7 @@ pub struct Inspected {
 pub fn inspect(disk: &Arc<dyn Disk>) -> Result<Inspected, IdentityError> {
     let lock = lock(disk)?;
     let mut problems = Vec::new();
-    match read::<Identity>(disk, IDENTITY) {
+    match read_identity(disk) {
         Ok(Some(identity)) if identity.format_version > FORMAT_VERSION => {
             return Err(IdentityError::TooNew { found: identity.format_version });
         }
@@ -285,7 +289,7 @@ impl DataDir {
         founding: Founding,
     ) -> Result<Self, IdentityError> {
         let lock = lock(&disk)?;
-        let (identity, last_life) = match read::<Identity>(&disk, IDENTITY)? {
+        let (identity, last_life) = match read_identity(&disk)? {
             Some(identity) => (identity, read::<LastRun>(&disk, LIFE)?),
             None => (found(&disk, broker, cluster_name, founding)?, None),
         };
@@ -327,20 +331,22 @@ impl DataDir {
     /// # Errors
     /// If the disk fails; [`IdentityError::Busy`] while another call is under way.
     pub fn raise(&self, to: Level) -> Result<(), IdentityError> {
-        // Two concurrent writers of the file would leave half of each.
+        self.alone(|disk| change_format(disk, |format| format + to.0.saturating_sub(without_wal(format))))
+    }
+
+    /// As [`note_wal`], while the broker runs.
+    pub(super) fn note_wal(&self, is_used: bool) -> Result<(), IdentityError> {
+        self.alone(|disk| note_wal(disk, is_used))
+    }
+
+    /// Changes the identity. Two concurrent writers of the file would leave half of each.
+    fn alone(&self, change: impl FnOnce(&Arc<dyn Disk>) -> Result<(), IdentityError>) -> Result<(), IdentityError> {
         if self.is_raising.swap(true, Ordering::SeqCst) {
             return Err(IdentityError::Busy);
         }
-        let raised = match read::<Identity>(&self.disk, IDENTITY) {
-            Ok(Some(stored)) if stored.format_version < to.0 => {
-                write(&self.disk, IDENTITY, &Identity { format_version: to.0, ..stored })
-            }
-            Ok(Some(_)) => Ok(()),
-            Ok(None) => Err(IdentityError::Lost { what: "a running broker's data" }),
-            Err(error) => Err(error),
-        };
+        let changed = change(&self.disk);
         self.is_raising.store(false, Ordering::SeqCst);
-        raised
+        changed
     }
 
     /// Records the state of this run durably. While the broker runs, the record of a failure lies ready as well.
@@ -412,7 +418,7 @@ fn found(
 /// # Errors
 /// If the disk fails, the identity is damaged, or there is data without one.
 pub fn stored(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
-    let identity = read::<Identity>(disk, IDENTITY)?;
+    let identity = read_identity(disk)?;
     if identity.is_none() {
         check_empty(disk)?;
     }
@@ -439,6 +445,31 @@ pub fn announce(disk: &Arc<dyn Disk>, drawn: &str) -> Result<String, IdentityErr
 /// If the disk fails.
 pub fn replace(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(), IdentityError> {
     write(disk, IDENTITY, identity)
+}
+
+/// Returns whether the write-ahead log may have records.
+pub(super) fn uses_wal(disk: &Arc<dyn Disk>) -> Result<bool, IdentityError> {
+    Ok(read::<Identity>(disk, IDENTITY)?.is_some_and(|stored| stored.format_version > WITH_WAL))
+}
+
+/// Records durably whether the write-ahead log may have records.
+pub(super) fn note_wal(disk: &Arc<dyn Disk>, is_used: bool) -> Result<(), IdentityError> {
+    change_format(disk, |format| without_wal(format) + if is_used { WITH_WAL } else { 0 })
+}
+
+/// Writes the identity even if it is the same: after kill -9, its name may be in the page cache only.
+fn change_format(disk: &Arc<dyn Disk>, change: impl FnOnce(u32) -> u32) -> Result<(), IdentityError> {
+    let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "a running broker's data" })?;
+    write(disk, IDENTITY, &Identity { format_version: change(stored.format_version), ..stored })
+}
+
+const fn without_wal(format: u32) -> u32 {
+    if format > WITH_WAL { format - WITH_WAL } else { format }
+}
+
+fn read_identity(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
+    let stored = read::<Identity>(disk, IDENTITY)?;
+    Ok(stored.map(|stored| Identity { format_version: without_wal(stored.format_version), ..stored }))
 }
 
 /// Fails if a directory without an identity holds data.

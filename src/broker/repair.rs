@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::identity::{IdentityError, inspect, replace_life};
+use super::identity::{IdentityError, inspect, replace_life, uses_wal};
+use super::wal;
+use crate::flaws::Flaws;
 use crate::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, TopicId};
 use crate::log::disk::Disk;
 use crate::log::entry::RaftEntryKind;
@@ -107,6 +109,12 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairErr
         ));
     } else if inspected.life_is_damaged {
         report.problems.push("the record of the last life cannot be read; --apply puts it aside".to_owned());
+    }
+    // Without the identity, nothing says whether the write-ahead log counts. That is among the problems.
+    if uses_wal(disk).unwrap_or(false) {
+        let journal = Journal::open(Arc::clone(disk)).map_err(RepairError::Journal)?;
+        let replayed = wal::replay(disk, &journal, Flaws::NONE)?;
+        report.done.extend(replayed.damage.iter().map(|damage| format!("replayed the write-ahead log, but {damage}")));
     }
     let groups = Journal::inspect(disk.as_ref()).map_err(RepairError::Journal)?;
     let unknown = GroupState::default();

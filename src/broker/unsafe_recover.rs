@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 use super::identity::{self, Identity, IdentityError};
 use super::repair::fold;
+use super::wal;
+use crate::flaws::Flaws;
 use crate::ids::{BrokerId, Incarnation, LogId, PartitionId, RaftIndex, ReplicaId};
 use crate::log::disk::Disk;
 use crate::log::entry::RaftEntryKind;
@@ -80,6 +82,9 @@ pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> R
         return refuse(problem.clone());
     }
     let Some(identity) = identity::stored(disk)? else { return refuse("the data directory is empty") };
+    if identity::uses_wal(disk)? {
+        wal::replay(disk, &*Journal::open(Arc::clone(disk))?, Flaws::NONE)?;
+    }
     let journal = Journal::inspect(disk.as_ref())?;
     let unknown = GroupState::default();
     let group = journal.get(&PartitionId::CONTROLLER).unwrap_or(&unknown);

@@ -442,7 +442,7 @@ impl ControllerHandle {
     /// Returns whether the Raft core of this broker's replica still runs.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        self.group.member().standing().alive
+        self.group.is_alive()
     }
 
     /// Stops the group after a last checkpoint.

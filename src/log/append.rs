@@ -12,7 +12,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::disk::DiskFile;
+use super::disk::{DiskFile, Space};
 use super::entry::{NewEntry, Point, StampedEntry};
 use super::error::LogError;
 use super::index::NO_TIMESTAMP;
@@ -183,8 +183,7 @@ impl Log {
 
     /// How many bytes may be allocated for batches; an error if there are fewer than `bytes`.
     fn check_room(&self, bytes: u64) -> Result<u64, LogError> {
-        let space = self.disk.space()?;
-        let room = space.free_bytes.saturating_sub(KEPT_FREE_BYTES.min(space.total_bytes / KEPT_FREE_PART));
+        let room = room_for_batches(self.disk.space()?);
         if room < bytes { Err(LogError::Full) } else { Ok(room) }
     }
 
@@ -334,7 +333,8 @@ impl Log {
         let mut guard = self.shared_mut();
         let shared = &mut *guard;
         let mut state = segment.lock();
-        if state.synced == state.end.pos {
+        shared.unflushed.push(entries);
+        if !shared.dirty.back().is_some_and(|last| Arc::ptr_eq(last, segment)) {
             shared.dirty.push_back(Arc::clone(segment));
         }
         state.publish(entries, |entry, at, next| {
@@ -356,6 +356,11 @@ impl Log {
         }
         error
     }
+}
+
+/// How much of a disk's free space batches may take.
+pub(super) fn room_for_batches(space: Space) -> u64 {
+    space.free_bytes.saturating_sub(KEPT_FREE_BYTES.min(space.total_bytes / KEPT_FREE_PART))
 }
 
 /// The highest timestamp of a batch, if it has one.

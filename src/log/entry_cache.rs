@@ -73,6 +73,13 @@ impl EntryCache {
         *self = Self::default();
     }
 
+    /// Forgets all batches, and all entries but the last, at which a checkpoint may be captured.
+    pub(super) fn shrink(&mut self) {
+        (0..self.entries.len()).for_each(|at| self.let_batch_go(at));
+        self.entries.drain(..self.entries.len().saturating_sub(1));
+        self.entries.shrink_to_fit();
+    }
+
     /// Forgets all but a few entries below `applied`, and their batches.
     pub(super) fn applied(&mut self, applied: RaftIndex) {
         if self.batch_bytes > 0 {

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - What a flush reports as durable is captured before its first sync begins. It then syncs each file with unsynced
-//!   bytes of that, oldest first, and the names of new files.
+//!   bytes of that, oldest first, and the names of new files. Or, if it is small, the write-ahead log syncs a copy.
 //! - A failed sync is never retried: all later flushes of the log fail.
 
 use std::io;
@@ -15,7 +15,8 @@ use super::disk::Disk;
 use super::error::LogError;
 use super::partition_log::{Log, Shared};
 use super::segment::Segment;
-use crate::ids::LogId;
+use crate::flaws::Flaws;
+use crate::ids::{LogId, PartitionId};
 
 /// How many bytes are synced between two flushed marks in the journal.
 const MARK_BYTES: u64 = 8 << 20;
@@ -23,9 +24,12 @@ const MARK_BYTES: u64 = 8 << 20;
 /// One flush of one log: what to sync, and what is durable then.
 #[must_use = "a flush does nothing until it is run, and says nothing until it is ended"]
 pub struct FlushPlan {
+    pub(super) partition: PartitionId,
     upto: LogId,
     /// The point after that entry.
-    mark: FlushedPoint,
+    pub(super) mark: FlushedPoint,
+    /// All that is not durable, if that is little and ends a segment whose file is.
+    pub(super) copy: Option<(Arc<Segment>, Vec<u8>)>,
     truncations: u64,
     /// Oldest first, each with the end of the data that the flush covers.
     files: Vec<(Arc<Segment>, u64)>,
@@ -46,6 +50,17 @@ impl FlushPlan {
     #[must_use]
     pub fn upto(&self) -> LogId {
         self.upto
+    }
+
+    /// Whether the write-ahead log can make it durable.
+    #[must_use]
+    pub fn is_small(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// Notes that its entries are durable without a sync of their segment.
+    pub(super) fn leave_unsynced(&mut self) {
+        self.files.clear();
     }
 
     /// Syncs the files and names. Blocks; to be called inside [`Disk::offload`].
@@ -79,19 +94,32 @@ impl FlushPlan {
 }
 
 impl Log {
+    /// Sets whether flushes may be [small](FlushPlan::is_small), for which appends are copied.
+    pub fn allow_small_flushes(&self, allowed: bool, flaws: Flaws) {
+        let unflushed = &mut self.shared_mut().unflushed;
+        (unflushed.is_kept, unflushed.flaws) = (allowed, flaws);
+    }
+
     /// Begins a flush of all that has been appended; `None` if all of it is durable.
     pub fn begin_flush(&self) -> Option<FlushPlan> {
-        let shared = self.shared();
+        let shared = &mut *self.shared_mut();
+        let copy = shared.unflushed.take(shared.flushed.map(|id| id.index));
         let upto = shared.last?;
         if shared.flushed == Some(upto) || shared.segments.is_empty() {
             return None;
         }
         let segment = shared.segments.last()?;
-        let position = segment.lock().end.pos;
+        let (position, was_synced) = {
+            let state = segment.lock();
+            (state.end.pos, state.synced > 0)
+        };
         let place = FilePosition { segment: segment.name, position };
         let files = shared.dirty.iter().map(|segment| (Arc::clone(segment), segment.lock().end.pos)).collect();
         let new_names = shared.files_created > shared.files_created_synced;
         Some(FlushPlan {
+            partition: self.id,
+            // A replay creates no file, and the sync of a directory does not cover the inodes in it.
+            copy: copy.filter(|_| was_synced && !new_names).map(|bytes| (Arc::clone(segment), bytes)),
             upto,
             mark: FlushedPoint { id: upto, next_offset: shared.next_offset, place },
             truncations: shared.truncations,

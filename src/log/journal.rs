@@ -218,6 +218,21 @@ impl Journal {
         self.remember(id, |lazy| lazy.put_mark(id, mark));
     }
 
+    /// Stores those of the marks that are later than the stored ones; durable on return. No log may be open. Blocks.
+    pub(super) fn raise_marks(&self, mut marks: Vec<(PartitionId, FlushedPoint)>) -> io::Result<()> {
+        let age = |mark: &FlushedPoint| (mark.place.segment.generation, mark.id.index);
+        marks.retain(|(id, mark)| self.group(*id).mark.is_none_or(|stored| age(&stored) < age(mark)));
+        marks.sort_by_key(|(_, mark)| age(mark));
+        let records: Vec<Record> = marks.into_iter().map(|(id, mark)| Record::Group(id, Change::Mark(mark))).collect();
+        let (mut file, all) = (self.file.lock(), Vec::from_iter(&records));
+        if !file.has_room_for(&all)? && !file.fits(&all, 0) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        file.append(&all)?;
+        records.into_iter().for_each(|record| self.queue().groups.apply(record));
+        Ok(())
+    }
+
     fn remember(&self, id: PartitionId, put: impl FnOnce(&mut Deferred)) {
         let mut queue = self.queue();
         if !queue.removed.has(id) {

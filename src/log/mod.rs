@@ -4,7 +4,7 @@
 //! entries of Raft's own stand between the batches. A Raft index counts entries, a Kafka offset counts records.
 //!
 //! - [`disk`]: the trait for file access. [`mmap`] is the real disk, [`mem_disk`] that of tests and the simulation.
-//! - [`journal`]: `raft.journal`, one for each data directory.
+//! - [`journal`]: `raft.journal`, one for each data directory. [`wal`]: its write-ahead log, for small writes.
 //! - [`Log`]: one partition's log; [`Log::open`] recovers it. [`entry`]: its format. [`retention`]: what to delete.
 //!
 //! # Invariants
@@ -45,6 +45,8 @@ mod test_kit;
 #[cfg(test)]
 mod time_tests;
 mod trim;
+mod unflushed;
+pub mod wal;
 
 pub use aborted_index::Aborted;
 pub use checkpoint::{Checkpoint, FilePosition, FlushedPoint};
@@ -57,3 +59,4 @@ pub use read::{ColdRange, Fetched, LogPoint, Reading, TimedOffset};
 pub use recovery::{CutReport, Recovered};
 pub use repair::{Gap, Gaps, Hole, MendError, ScrubPosition, ScrubResult};
 pub use trim::Deleted;
+pub use unflushed::SMALL_FLUSH_BYTES;

@@ -23,6 +23,7 @@ use crate::log::index::NO_TIMESTAMP;
 use crate::log::journal::{Done, Journal};
 use crate::log::name::SegmentName;
 use crate::log::segment::Segment;
+use crate::log::unflushed::Unflushed;
 use crate::protocol::batch::crc32c;
 use crate::sync::{Mutex, MutexGuard, ReadGuard, RwLock, WriteGuard, order};
 
@@ -154,7 +155,8 @@ pub(super) struct Shared {
     pub(super) committed: Option<LogId>,
     pub(in crate::log) epochs: EpochTable,
     pub(super) recent: EntryCache,
-    /// Segments with unsynced bytes, oldest first.
+    pub(super) unflushed: Unflushed,
+    /// Segments that may have unsynced bytes, oldest first.
     pub(super) dirty: VecDeque<Arc<Segment>>,
     /// How many files were created, and how many of them have durable names.
     pub(super) files_created: u64,
@@ -298,6 +300,11 @@ impl Log {
             bad.into_iter().map(|bad| segment.damage(bad)).collect::<Vec<_>>()
         };
         segments.iter().flat_map(of).collect()
+    }
+
+    /// Gives back the memory that only a log in use needs.
+    pub fn shrink(&self) {
+        self.shared_mut().recent.shrink();
     }
 
     /// Applies new settings, from the next entry on.
@@ -467,6 +474,7 @@ impl Shared {
             committed: None,
             epochs: EpochTable::default(),
             recent: EntryCache::default(),
+            unflushed: Unflushed::default(),
             dirty: VecDeque::new(),
             files_created: 0,
             files_created_synced: 0,
@@ -481,6 +489,7 @@ impl Shared {
         self.segments.push(Arc::clone(segment));
         self.has_active = true;
         self.files_created += 1;
+        self.unflushed.clear();
     }
 
     /// The next entry's index; `None` if the log never had an entry.

@@ -19,6 +19,7 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use tokio::sync::oneshot;
 
 use super::blocking::on_disk;
 use super::shared_machine::SharedMachine;
@@ -117,6 +118,26 @@ pub struct Applier {
     unflushed: VecDeque<Checkpoint>,
     /// Batches that were read ahead, for a machine that reads records. They need not be committed yet.
     ahead: VecDeque<(LogId, Body)>,
+    /// Gets this applier when openraft drops it.
+    heir: Option<oneshot::Sender<Self>>,
+}
+
+impl Drop for Applier {
+    fn drop(&mut self) {
+        let Some(heir) = self.heir.take() else { return };
+        drop(heir.send(Self {
+            log: Arc::clone(&self.log),
+            journal: Arc::clone(&self.journal),
+            machine: Arc::clone(&self.machine),
+            observer: Arc::clone(&self.observer),
+            membership: std::mem::take(&mut self.membership),
+            replay_bytes: Arc::clone(&self.replay_bytes),
+            unflushed: std::mem::take(&mut self.unflushed),
+            ahead: VecDeque::new(),
+            heir: None,
+            ..*self
+        }));
+    }
 }
 
 impl Applier {
@@ -142,10 +163,23 @@ impl Applier {
             flaws: config.flaws,
             unflushed: VecDeque::new(),
             ahead: VecDeque::new(),
+            heir: None,
             machine: config.machine,
             log: config.log,
             journal: config.journal,
         })
+    }
+
+    /// The last entry that was applied.
+    pub(super) fn last(&self) -> Option<RaftIndex> {
+        self.last.map(|last| last.index)
+    }
+
+    /// Returns where the applier arrives when its core has ended: openraft does not give it back.
+    pub(super) fn when_dropped(&mut self) -> oneshot::Receiver<Self> {
+        let (heir, returned) = oneshot::channel();
+        self.heir = Some(heir);
+        returned
     }
 
     /// Applies one entry. Returns what its proposer is told.
@@ -347,7 +381,7 @@ impl Applier {
         let take_over = Arc::clone(&self.machine)
             .restore(&snapshot.machine)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("a snapshot: {error}")))?;
-        let (done, durable) = tokio::sync::oneshot::channel();
+        let (done, durable) = oneshot::channel();
         let done = Box::new(move |outcome| drop(done.send(outcome)));
         self.journal.put_checkpoint(self.log.id(), Checkpoint { place: None, ..snapshot.clone() }, done);
         durable.await.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
@@ -480,7 +514,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             return Err(io::Error::other("no checkpoint at or below log start"));
         };
         // openraft purges next: nothing may be purged for a checkpoint that a power cut could take away.
-        let (done, durable) = tokio::sync::oneshot::channel();
+        let (done, durable) = oneshot::channel();
         self.journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
         let synced = durable.await.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")));
         // On a full disk the journal keeps new records waiting, but the checkpoints that it shows are durable. An error

@@ -5,6 +5,9 @@
 //! flush goes with the next one, without a timer. With page-cache durability appends are acknowledged at once, and
 //! synced when enough bytes or time have passed. Only the append that reaches the topic's `flush.messages` waits.
 //!
+//! A log with few unsynced bytes is queued for the write-ahead log instead (`small_flushes`). Either way it has one
+//! flush at a time.
+//!
 //! A failed flush is final (the kernel reports a lost page once and then forgets it): nothing is acknowledged any more
 //! and the fatal hook ends the process.
 //!
@@ -14,17 +17,19 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant};
 
 use super::disk_full::DiskFull;
+use super::small_flushes::{DirtyLog, Flush, SmallFlushes};
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{LogId, PartitionId, RaftIndex};
-use crate::log::Log;
 use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
+use crate::log::wal::Wal;
+use crate::log::{Log, SMALL_FLUSH_BYTES};
 use crate::metrics::Metrics;
 use crate::sync::Mutex;
 
@@ -56,6 +61,8 @@ pub struct Flusher {
     dead: AtomicBool,
     fatal: FatalHook,
     metrics: Arc<Metrics>,
+    /// Not set if the data directory has no write-ahead log.
+    small: OnceLock<Arc<SmallFlushes<LogFlusher>>>,
     /// The open logs, by partition.
     logs: Mutex<BTreeMap<PartitionId, Weak<LogFlusher>>>,
     /// Bytes applied since their groups' last checkpoints, over the whole broker: what a restart would read back.
@@ -69,7 +76,16 @@ impl Flusher {
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, metrics: Arc<Metrics>, fatal: FatalHook) -> Arc<Self> {
         let (logs, replay_bytes, room) = (Mutex::default(), Arc::default(), DiskFull::default());
-        Arc::new(Self { disk, dead: AtomicBool::new(false), fatal, metrics, logs, replay_bytes, room })
+        Arc::new(Self {
+            disk,
+            dead: AtomicBool::new(false),
+            fatal,
+            metrics,
+            small: OnceLock::new(),
+            logs,
+            replay_bytes,
+            room,
+        })
     }
 
     /// Has a failure of the journal end the process, too.
@@ -78,6 +94,32 @@ impl Flusher {
         let dies = Arc::clone(&self);
         journal.on_failure(Box::new(move |reason| dies.die(reason)));
         self
+    }
+
+    /// Has small flushes go through the write-ahead log. To be called once, before any log is opened.
+    pub fn use_wal(self: &Arc<Self>, wal: Wal) {
+        let this = Arc::downgrade(self);
+        let die = Box::new(move |reason| {
+            if let Some(this) = this.upgrade() {
+                this.die(reason);
+            }
+        });
+        self.small.get_or_init(|| SmallFlushes::new(wal, Arc::clone(&self.disk), Arc::clone(&self.metrics), die));
+    }
+
+    /// To be called each second: an idle broker then has all in its segments, and removed ones free their space.
+    pub fn tidy_wal(&self) {
+        if let Some(small) = self.small.get() {
+            small.tidy();
+        }
+    }
+
+    /// See [`Wal::close`]. Blocks.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn close_wal(&self) -> io::Result<()> {
+        self.small.get().map_or(Ok(()), |small| small.close())
     }
 
     /// Whether a sync has failed: no read and no write may be answered any more.
@@ -94,7 +136,17 @@ impl Flusher {
     }
 
     /// Ends a log's flushes: on return none is under way, and none begins any more. Unflushed appends get an error.
+    /// The write-ahead log has no record of it any more, unless the flusher [is dead](Flusher::is_dead).
     pub async fn end(&self, id: PartitionId) {
+        self.end_flushes(id).await;
+        if let Some(small) = self.small.get()
+            && let Err(error) = small.forget(id).await
+        {
+            self.die(format!("drain the write-ahead log: {error}"));
+        }
+    }
+
+    async fn end_flushes(&self, id: PartitionId) {
         let Some(log) = self.logs.lock().get(&id).cloned() else { return };
         if let Some(open) = log.upgrade() {
             open.end().await;
@@ -161,6 +213,7 @@ impl LogFlusher {
         let (page_cache, id) = (AtomicBool::new(page_cache), log.id());
         let this = Arc::new(Self { flusher, log, page_cache, flush_records, flush_ms, flaws, queue: Mutex::default() });
         this.flusher.logs.lock().insert(id, Arc::downgrade(&this));
+        this.set_page_cache(this.is_page_cache());
         this
     }
 
@@ -174,6 +227,11 @@ impl LogFlusher {
     /// Changes the durability of appends from now on.
     pub fn set_page_cache(&self, page_cache: bool) {
         self.page_cache.store(page_cache, Ordering::Relaxed);
+        self.log.allow_small_flushes(self.small_flushes().is_some(), self.flaws);
+    }
+
+    fn small_flushes(&self) -> Option<&Arc<SmallFlushes<Self>>> {
+        self.flusher.small.get().filter(|_| !self.is_page_cache())
     }
 
     /// Whether appends are acknowledged before they are synced.
@@ -289,40 +347,56 @@ impl LogFlusher {
         }
         queue.running = true;
         drop(queue);
-        self.offload();
+        self.schedule();
     }
 
-    fn offload(self: &Arc<Self>) {
+    /// The queue for the write-ahead log, if the next flush may be small.
+    fn queue_if_small(&self) -> Option<&Arc<SmallFlushes<Self>>> {
+        self.small_flushes().filter(|_| self.lock().dirty_bytes <= SMALL_FLUSH_BYTES)
+    }
+
+    /// Queues the next flush. `running` is set.
+    fn schedule(self: &Arc<Self>) {
         let this = Arc::clone(self);
-        self.flusher.disk.offload(Lane::Flush, Box::new(move || this.run()));
+        match self.queue_if_small() {
+            Some(small) => small.push(this),
+            None => self.flusher.disk.offload(Lane::Flush, Box::new(move || this.run())),
+        }
     }
 
     fn run(self: Arc<Self>) {
         for _ in 0..ROUNDS_PER_JOB {
-            if !self.round() {
+            if !self.begin().is_some_and(|flush| self.sync(flush)) {
                 return;
             }
+            if self.queue_if_small().is_some() {
+                break;
+            }
         }
-        self.offload();
+        self.schedule();
     }
 
-    /// Runs one flush. Returns whether there is more to do.
-    fn round(&self) -> bool {
-        // Before the flush: a later append is acknowledged by the next round, whether this flush covers it or not.
-        let (captured, dirty) = {
-            let mut queue = self.lock();
-            if queue.ended {
-                queue.running = false;
-                return false;
-            }
-            queue.flushing = true;
-            queue.wanted = false;
-            queue.dirty_records = 0;
-            let captured = std::mem::take(&mut queue.pending);
-            queue.awaited = !captured.is_empty();
-            (captured, std::mem::take(&mut queue.dirty_bytes))
+    /// Syncs the log's own files, and ends the flush. Returns whether there is more to do.
+    fn sync(&self, flush: Flush<Waiting>) -> bool {
+        let began = Instant::now();
+        let outcome = flush.plan.run();
+        self.flusher.metrics.flushed(began.elapsed(), flush.bytes);
+        self.finish(flush, outcome)
+    }
+
+    /// Ends a flush. Returns whether there is more to do.
+    fn finish(&self, Flush { plan, bytes, waiting }: Flush<Waiting>, outcome: io::Result<()>) -> bool {
+        let upto = plan.upto();
+        let flushed = outcome.and_then(|()| self.log.end_flush(plan).map_err(io::Error::other));
+        // Less than planned if the log was truncated meanwhile: the entries that stand there now may not be durable.
+        let covered = |flushed: Option<LogId>| {
+            if flushed >= Some(upto) { Covered::All } else { Covered::UpTo(flushed.map(|id| id.index)) }
         };
-        let outcome = self.flush(dirty);
+        self.acknowledge(waiting, flushed.map(covered), bytes)
+    }
+
+    /// Tells appends the outcome of their flush. Returns whether there is more to do.
+    fn acknowledge(&self, captured: Waiting, outcome: io::Result<Covered>, dirty: u64) -> bool {
         let outcome = if self.flusher.is_dead() { Err(dead()) } else { outcome };
         let covered = match outcome {
             Ok(covered) => covered,
@@ -365,18 +439,6 @@ impl LogFlusher {
         }
     }
 
-    /// Syncs what the log holds, and returns which appends are durable.
-    fn flush(&self, dirty: u64) -> io::Result<Covered> {
-        let Some(plan) = self.log.begin_flush() else { return Ok(Covered::All) };
-        let (upto, began) = (plan.upto(), Instant::now());
-        let outcome = plan.run();
-        self.flusher.metrics.flushed(began.elapsed(), dirty);
-        outcome?;
-        // Less than planned if the log was truncated meanwhile: the entries that stand there now may not be durable.
-        let flushed = self.log.end_flush(plan).map_err(io::Error::other)?;
-        Ok(if flushed >= Some(upto) { Covered::All } else { Covered::UpTo(flushed.map(|id| id.index)) })
-    }
-
     fn fail(&self, captured: Waiting, error: &io::Error, dirty: u64) -> bool {
         self.flusher.die(format!("sync {} bytes of partition {}: {error}", dirty, self.log.id()));
         self.stop(captured, || io::Error::new(error.kind(), error.to_string()))
@@ -392,6 +454,50 @@ impl LogFlusher {
         refuse(captured.into_iter().chain(rest), error);
         drop(told);
         false
+    }
+}
+
+impl DirtyLog for LogFlusher {
+    type Waiting = Waiting;
+
+    fn begin(self: &Arc<Self>) -> Option<Flush<Waiting>> {
+        // Before the plan: a later append is acknowledged by the next flush, whether this one covers it or not.
+        let (waiting, bytes) = {
+            let mut queue = self.lock();
+            if queue.ended {
+                queue.running = false;
+                return None;
+            }
+            queue.flushing = true;
+            queue.wanted = false;
+            queue.dirty_records = 0;
+            let captured = std::mem::take(&mut queue.pending);
+            queue.awaited = !captured.is_empty();
+            (captured, std::mem::take(&mut queue.dirty_bytes))
+        };
+        if let Some(plan) = self.log.begin_flush() {
+            return Some(Flush { plan, bytes, waiting });
+        }
+        if self.acknowledge(waiting, Ok(Covered::All), bytes) {
+            self.schedule();
+        }
+        None
+    }
+
+    fn sync_alone(self: Arc<Self>, flush: Flush<Waiting>) {
+        let disk = Arc::clone(&self.flusher.disk);
+        let job = move || {
+            if self.sync(flush) {
+                self.schedule();
+            }
+        };
+        disk.offload(Lane::Flush, Box::new(job));
+    }
+
+    fn written(self: Arc<Self>, flush: Flush<Waiting>, outcome: io::Result<()>) {
+        if self.finish(flush, outcome) {
+            self.schedule();
+        }
     }
 }
 

@@ -3,44 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::leader_id_std;
 use openraft::raft::Precondition;
 use openraft::vote::RaftLeaderId;
-use openraft::{Config, Instant, RaftMetrics, ReadPolicy, SnapshotPolicy};
+use openraft::{Instant, ReadPolicy};
 
 use super::applier::{Applier, ApplierConfig, Observer, Snapshots};
 use super::blocking::on_disk;
+use super::core::{Core, Metrics, Parts, Raft, led_term};
 use super::flusher::{Flusher, LogFlusher};
 use super::log_store::LogStore;
-use super::member::{GroupMember, Raft};
+use super::member::GroupMember;
 use super::node::Node;
-use super::runtime::Health;
+use super::settings::RENEW_AFTER;
 use super::shared_machine::SharedMachine;
 use super::transport::ReplicaHandle;
 use super::transport::client::GroupNetwork;
-use super::types::{Applied, Callback, Command, Runtime, TypeConfig, decode_vote, log_id, raft_log_id};
-use crate::flaws::{Flaw, Flaws};
+use super::types::{Applied, Callback, Command, Runtime, TypeConfig, log_id, raft_log_id};
+use crate::flaws::Flaw;
 use crate::ids::{BrokerId, LogId, PartitionId, RaftIndex, ReplicaId, Term};
 use crate::log::disk::Lane;
 use crate::log::journal::Journal;
 use crate::log::{Checkpoint, Log};
-
-/// Proposals that may wait in a group's core; more make the sender wait.
-const CORE_QUEUE: u64 = 1024;
-
-/// openraft's own lease, one time for two things. For this long after a leader's request its followers' cores elect no
-/// other: enough for a new leader to commit its first entry and to be heard to lead, on slow disks too. From then on
-/// the failure detector decides ([`ReplicaHandle::vote`]). For this long after a majority has answered, a leader's core
-/// takes proposals: longer than a slow disk's syncs.
-const CORE_LEASE: Duration = Duration::from_secs(1);
-/// A leader that no majority has answered for this long asks again before it proposes: earlier than [`CORE_LEASE`].
-const RENEW_AFTER: Duration = Duration::from_millis(700);
-/// How long openraft waits for the answer to a heartbeat. It sends none by itself.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// What a group is started with.
 pub struct GroupConfig {
@@ -157,26 +144,25 @@ impl Members {
 }
 
 /// Whether at least `count` voters hold everything up to `index`, synced, as far as the leader knows.
-fn is_held_by(metrics: &RaftMetrics<TypeConfig>, count: usize, index: RaftIndex) -> bool {
+fn is_held_by(metrics: &Metrics, count: usize, index: RaftIndex) -> bool {
     let Some(held) = &metrics.replication else { return false };
     let holds =
         |voter: &ReplicaId| held.get(voter).and_then(Option::as_ref).is_some_and(|last| last.index() >= index.0);
     metrics.membership_config.voter_ids().filter(holds).count() >= count
 }
 
-/// The term in which `me` leads, if it does.
-fn led_term(metrics: &RaftMetrics<TypeConfig>, me: ReplicaId) -> Option<Term> {
-    // A restarted core still has the vote that it was elected with, but does not lead.
-    let leader = &metrics.vote.leader_id;
-    let leads = metrics.state.is_leader() && metrics.vote.committed && leader.voted_for == me;
-    leads.then_some(Term(leader.term))
+/// Whether the followers must first confirm that this replica leads. openraft takes no proposal when no majority has
+/// answered for the time of its lease, and in an idle group nothing is asked.
+fn must_renew(metrics: &Metrics) -> bool {
+    metrics.membership_config.membership().get_joint_config().iter().flatten().any(|voter| *voter != metrics.id)
+        && metrics.last_quorum_acked.is_none_or(|acked| acked.into_inner().elapsed() > RENEW_AFTER)
 }
 
 /// One Raft group, running.
 pub struct Group {
     id: PartitionId,
     me: ReplicaId,
-    raft: Raft,
+    core: Arc<Core>,
     log: Arc<Log>,
     flusher: Arc<LogFlusher>,
     machine: Arc<dyn SharedMachine>,
@@ -184,31 +170,6 @@ pub struct Group {
     order: Vec<BrokerId>,
     voted: Option<Term>,
     seed: u64,
-    health: Arc<Health>,
-}
-
-fn raft_config(id: PartitionId, flaws: Flaws) -> Config {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).expect("a constant fits");
-    Config {
-        cluster_name: id.to_string(),
-        heartbeat_interval: millis(HEARTBEAT_TIMEOUT),
-        // How long a candidate waits for a vote, which the voter syncs first. Nothing else uses this, as ticks are off.
-        election_timeout_min: millis(CORE_LEASE) - 10,
-        election_timeout_max: millis(CORE_LEASE),
-        heartbeat_min_interval: Some(0),
-        quorum_loss_probe_interval: None,
-        enable_tick: false,
-        enable_pre_vote: Some(true),
-        // A restarted leader that lost its unsynced tail would reuse its term and log ids: acked entries diverge.
-        enable_leader_restore: Some(flaws.has(Flaw::LeaderRestored)),
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: 0,
-        purge_batch_size: 1,
-        max_payload_entries: 1024,
-        max_append_entries: Some(4096),
-        api_channel_size: Some(CORE_QUEUE),
-        ..Config::default()
-    }
 }
 
 fn changed(error: &openraft::errors::RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {
@@ -275,8 +236,7 @@ impl Group {
             founding.voters(checkpoint.as_ref())
         };
         let voters = on_disk(&config.log.disk(), Lane::Read, found).await.map_err(io::Error::other)??;
-        let voted = config.journal.group(id).vote.map(|vote| decode_vote(&vote)).transpose()?;
-        let voted = voted.map(|vote| Term(vote.leader_id.term));
+        let voted = store.stored_vote()?.map(|vote| Term(vote.leader_id.term));
         let log = config.log;
         let applier = Applier::new(ApplierConfig {
             log: Arc::clone(&log),
@@ -288,28 +248,53 @@ impl Group {
             replay_bytes,
             flaws,
         })?;
-        let settings = raft_config(id, flaws).validate().map_err(|error| StartError::Core(error.to_string()))?;
         let network = GroupNetwork::new(Arc::clone(config.node.peers()), config.node, id);
-        let health = Arc::new(Health::default());
-        let core = Raft::new(config.me, Arc::new(settings), network, store, applier);
-        let raft = Arc::clone(&health).watch(core).await.map_err(|error| StartError::Core(error.to_string()))?;
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
-        Ok(Self { id, me, raft, log, flusher, machine, voters, order, voted, seed, health })
+        let parts = Parts { me, store, network, seed, health: Arc::default() };
+        let core = Core::start(parts, applier, flaws.has(Flaw::LeaderRestored)).await;
+        let core = core.map_err(|error| StartError::Core(error.to_string()))?;
+        Ok(Self { id, me, core, log, flusher, machine, voters, order, voted, seed })
     }
 
     /// This replica, as its peers reach it.
     #[must_use]
     pub fn member(&self) -> Arc<dyn ReplicaHandle> {
-        let log = Arc::clone(&self.log);
-        let health = Arc::clone(&self.health);
-        let machine = Arc::clone(&self.machine);
-        Arc::new(GroupMember::new(self.me, self.raft.clone(), machine, log, self.voted, self.seed, health))
+        let (core, machine, log) = (Arc::clone(&self.core), Arc::clone(&self.machine), Arc::clone(&self.log));
+        Arc::new(GroupMember { me: self.me, core, machine, log, voted: self.voted })
+    }
+
+    /// Whether its core works, or rests.
+    #[must_use]
+    pub fn is_alive(&self) -> bool {
+        self.core.is_whole() && self.core.metrics(|metrics| metrics.running_state.is_ok())
+    }
+
+    /// Whether its core rests.
+    #[must_use]
+    pub fn is_resting(&self) -> bool {
+        self.core.is_resting()
+    }
+
+    /// Returns whether anything needed its core since the last call. Requests within a leader's session do not count.
+    #[must_use]
+    pub fn take_used(&self) -> bool {
+        self.core.take_used()
+    }
+
+    /// Lets the core rest, unless it has work left or was needed since [`Group::take_used`]. Returns whether it does.
+    /// Not to be cancelled while the group is in use, nor called on a leader that was asked to [hand over](Group::transfer).
+    pub async fn rest(&self) -> bool {
+        let rests = self.core.rest().await;
+        if rests {
+            self.log.shrink();
+        }
+        rests
     }
 
     /// Stands for election, if a majority would vote for it. [`Group::term`] shows whether it was elected.
     pub async fn elect(&self) {
         // Fails only if the core has stopped.
-        drop(Runtime::scope(self.seed, self.raft.trigger().elect(true)).await);
+        drop(self.core.run(|raft| async move { raft.trigger().elect(true).await }).await);
     }
 
     /// The voters as of the start: two sets while they change.
@@ -328,18 +313,22 @@ impl Group {
     /// this replica takes no proposals. Call [`Node::withdraw`] first: the others elect none while this broker claims
     /// the group.
     pub async fn transfer(&self, to: ReplicaId) {
-        drop(Runtime::scope(self.seed, self.raft.trigger().transfer_leader(to)).await);
+        if self.core.metrics(must_renew) {
+            // A follower that has rested takes over only after a request has shown it that it holds all.
+            self.heartbeat().await;
+        }
+        drop(self.core.run(|raft| async move { raft.trigger().transfer_leader(to).await }).await);
     }
 
     /// Has the followers confirm that this replica still leads: the first write after an idle time needs that.
     pub async fn heartbeat(&self) {
-        drop(Runtime::scope(self.seed, self.raft.trigger().heartbeat()).await);
+        drop(self.core.run(|raft| async move { raft.trigger().heartbeat().await }).await);
     }
 
     /// The replica that this one follows, or itself if it leads. That leader may be dead.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
-        self.raft.server_metrics().borrow_watched().current_leader
+        self.core.metrics(|metrics| metrics.current_leader)
     }
 
     /// Adds a replica as a learner.
@@ -347,8 +336,8 @@ impl Group {
     /// # Errors
     /// If this replica does not lead, or another change is under way.
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ProposeError> {
-        self.renew().await;
-        let added = Runtime::scope(self.seed, self.raft.add_learner(replica, (), false)).await;
+        let raft = self.renewed().await?;
+        let added = Runtime::scope(self.seed, raft.add_learner(replica, (), false)).await;
         added.map(drop).map_err(|error| changed(&error))
     }
 
@@ -358,8 +347,8 @@ impl Group {
     /// If this replica does not lead, or another change is under way.
     pub async fn remove_learners(&self, replicas: BTreeSet<ReplicaId>) -> Result<(), ProposeError> {
         let change = openraft::ChangeMembers::RemoveNodes(replicas);
-        self.renew().await;
-        let removed = Runtime::scope(self.seed, self.raft.change_membership(change, false)).await;
+        let raft = self.renewed().await?;
+        let removed = Runtime::scope(self.seed, raft.change_membership(change, false)).await;
         removed.map(drop).map_err(|error| changed(&error))
     }
 
@@ -369,9 +358,9 @@ impl Group {
     /// # Errors
     /// If this replica does not lead, the membership is another by now, or another change is under way.
     pub async fn change_voters(&self, voters: BTreeSet<ReplicaId>, at: Option<LogId>) -> Result<(), ProposeError> {
-        self.renew().await;
+        let raft = self.renewed().await?;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: at.map(raft_log_id) };
-        let change = self.raft.change_membership_if(voters, true, [unchanged]);
+        let change = raft.change_membership_if(voters, true, [unchanged]);
         let changed_to = Runtime::scope(self.seed, change).await;
         changed_to.map(drop).map_err(|error| changed(&error))
     }
@@ -379,35 +368,33 @@ impl Group {
     /// Returns the group's members. Only the leader knows how much each holds.
     #[must_use]
     pub fn members(&self) -> Members {
-        let server = self.raft.server_metrics();
-        let server = server.borrow_watched();
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let membership = server.membership_config.membership();
-        let held = metrics.replication.iter().flatten().map(|(replica, last)| {
-            let index = last.as_ref().map(|last| RaftIndex(last.index()));
-            (*replica, index)
-        });
-        Members {
-            voters: membership.get_joint_config().clone(),
-            learners: membership.learner_ids().collect(),
-            held: held.collect(),
-            last: metrics.last_log_index.map(RaftIndex),
-            at: server.membership_config.log_id().as_ref().map(log_id),
-            is_committed: server.committed_membership_config == server.membership_config,
-        }
+        self.core.metrics(|metrics| {
+            let membership = metrics.membership_config.membership();
+            let held = metrics.replication.iter().flatten().map(|(replica, last)| {
+                let index = last.as_ref().map(|last| RaftIndex(last.index()));
+                (*replica, index)
+            });
+            Members {
+                voters: membership.get_joint_config().clone(),
+                learners: membership.learner_ids().collect(),
+                held: held.collect(),
+                last: metrics.last_log_index.map(RaftIndex),
+                at: metrics.membership_config.log_id().as_ref().map(log_id),
+                is_committed: metrics.committed_membership_config == metrics.membership_config,
+            }
+        })
     }
 
     async fn become_leader(&self) -> Result<(), StartError> {
         let core = |error: &dyn std::fmt::Display| StartError::Core(error.to_string());
-        self.raft.trigger().elect(false).await.map_err(|error| core(&error))?;
+        let raft = self.core.awake().await.map_err(|error| core(&error))?;
+        raft.trigger().elect(false).await.map_err(|error| core(&error))?;
         let me = self.me;
-        self.raft
-            .wait(None)
+        raft.wait(None)
             .metrics(|metrics| metrics.current_leader == Some(me) && metrics.state.is_leader(), "leads its group")
             .await
             .map_err(|error| core(&error))?;
-        self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|error| core(&error))?;
+        raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|error| core(&error))?;
         match self.term() {
             Some(term) if term > Term::MAX => Err(StartError::TermTooHigh(term)),
             Some(_) => Ok(()),
@@ -442,13 +429,17 @@ impl Group {
     /// The term in which this replica leads, if it does.
     #[must_use]
     pub fn term(&self) -> Option<Term> {
-        led_term(&self.raft.metrics().borrow_watched(), self.me)
+        self.core.metrics(|metrics| led_term(metrics, self.me))
     }
 
     /// Waits until at least `count` voters hold everything up to `index`, synced. Returns whether they do: not if this
     /// replica ceases to lead before.
     pub async fn is_held_by(&self, count: usize, index: RaftIndex) -> bool {
-        let mut metrics = self.raft.metrics();
+        if self.core.metrics(|metrics| is_held_by(metrics, count, index)) {
+            return true;
+        }
+        let Ok(raft) = self.core.awake().await else { return false };
+        let mut metrics = raft.metrics();
         loop {
             {
                 // No wake-up is lost. The core publishes followers' progress, members and leadership as one value. This
@@ -485,47 +476,43 @@ impl Group {
                 Err(_) => Err(ProposeError::Unknown),
             });
         });
-        self.renew().await;
-        let leader = leader_id_std::LeaderId::new(term.0, self.me).to_committed();
         // A stopped core drops the responder: its `Promise` then tells the caller.
-        drop(self.raft.write(command).with_leader(leader).responder(responder).await);
+        let Ok(raft) = self.renewed().await else { return };
+        let leader = leader_id_std::LeaderId::new(term.0, self.me).to_committed();
+        drop(raft.write(command).with_leader(leader).responder(responder).await);
     }
 
-    /// Has the followers confirm that this replica leads, if that is due. A failure shows in the next proposal.
-    async fn renew(&self) {
-        if self.must_renew() {
-            let renewed = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-            drop(Runtime::scope(self.seed, renewed).await);
+    /// Returns the core, after the followers have confirmed that this replica leads, if that is due. If they do not, the
+    /// next proposal shows it.
+    async fn renewed(&self) -> Result<Arc<Raft>, ProposeError> {
+        let raft = self.core.awake().await.map_err(|_| ProposeError::Stopped)?;
+        if self.core.metrics(must_renew) {
+            drop(Runtime::scope(self.seed, Box::pin(raft.ensure_linearizable(ReadPolicy::ReadIndex))).await);
         }
-    }
-
-    /// Whether the followers must first confirm that this replica leads. openraft takes no proposal when no majority
-    /// has answered for [`CORE_LEASE`], and in an idle group nothing is asked.
-    fn must_renew(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let is_old = metrics.last_quorum_acked.is_none_or(|acked| acked.into_inner().elapsed() > RENEW_AFTER);
-        is_old && metrics.membership_config.voter_ids().nth(1).is_some()
+        Ok(raft)
     }
 
     /// Captures a checkpoint if anything was applied since the last one, and waits until the journal has it. A
     /// machine whose state is larger than what a restart would read back gets none.
     pub async fn checkpoint(&self) {
-        let checkpoint = self.raft.with_state_machine(|applier: &mut Applier| {
-            applier.checkpoint();
-            Box::pin(std::future::ready(()))
-        });
-        // A stopped core has nothing left to describe: its log is recovered at the next start.
-        drop(Runtime::scope(self.seed, checkpoint).await);
+        self.core.checkpoint().await;
     }
 
     /// Lets openraft purge the log: up to log start, or up to the newest checkpoint for [`Snapshots::Latest`].
     pub async fn purge(&self) {
-        drop(Runtime::scope(self.seed, self.raft.trigger().snapshot()).await);
+        let purge = |raft: Arc<Raft>| async move {
+            // A core purges when it gets a newer snapshot, but not up to the one that it was started with.
+            let present = raft.metrics().borrow_watched().snapshot;
+            if let Some(present) = present {
+                raft.trigger().purge_log(present.index()).await?;
+            }
+            raft.trigger().snapshot().await
+        };
+        drop(self.core.run(purge).await);
     }
 
     /// Stops the group's tasks. Appended entries stay. Proposals that are not applied yet get an error.
     pub async fn stop(&self) {
-        drop(Runtime::scope(self.seed, self.raft.shutdown()).await);
+        self.core.stop().await;
     }
 }

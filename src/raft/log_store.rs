@@ -14,27 +14,27 @@ use std::time::Duration;
 
 use futures::Stream;
 use futures::stream;
-use openraft::entry::RaftPayload;
+
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use tokio::time::Instant;
 
 use super::applier::decode_stored_membership;
 use super::blocking::on_disk;
+use super::entries::{body_bytes, check_offset, entry, header, is_lost, new_entry, stored_entry, summary_entry};
 use super::flusher::{self, LogFlusher};
+use super::settings::ENTRIES_PER_REQUEST;
 use super::transport::read_budget;
 use super::types::{
-    Command, Placed, RaftEntry, RaftLogId, RaftMembership, RaftVote, TypeConfig, decode_membership, decode_vote,
-    encode_membership, encode_vote, log_id, raft_log_id,
+    RaftEntry, RaftLogId, RaftMembership, RaftVote, TypeConfig, decode_vote, encode_vote, log_id, raft_log_id,
 };
 use super::unclean_recovery::{only_voter_membership, vote_alone};
 use crate::flaws::Flaw;
 use crate::ids::{LogId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
 use crate::log::disk::Lane;
-use crate::log::entry::{Body, EntrySummary, NewEntry, RaftEntryKind, StoredEntry};
+use crate::log::entry::{Body, NewEntry, StoredEntry};
 use crate::log::journal::Journal;
 use crate::log::{Checkpoint, Log, LogError};
-use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// Entries that one read hands to the applier: bounds the memory of an apply.
 const SUMMARIES_PER_READ: usize = 1024;
@@ -56,13 +56,33 @@ pub struct LogStore {
     flusher: Arc<LogFlusher>,
     /// Whether it was logged that a follower cannot be sent what it lacks.
     said_unsent: Arc<AtomicBool>,
+    /// The last entry that was applied when the core started.
+    applied: Option<RaftIndex>,
 }
 
 impl LogStore {
     /// Creates the storage of the group `log.id()`.
     #[must_use]
     pub fn new(log: Arc<Log>, journal: Arc<Journal>, flusher: Arc<LogFlusher>) -> Self {
-        Self { id: log.id(), log, journal, flusher, said_unsent: Arc::default() }
+        Self { id: log.id(), log, journal, flusher, said_unsent: Arc::default(), applied: None }
+    }
+
+    pub(super) fn id(&self) -> PartitionId {
+        self.id
+    }
+
+    /// This storage for a core whose applier has come so far.
+    pub(super) fn with_applied(&self, applied: Option<RaftIndex>) -> Self {
+        Self { applied, ..self.clone() }
+    }
+
+    pub(super) fn stored_vote(&self) -> io::Result<Option<RaftVote>> {
+        self.journal.group(self.id).vote.map(|vote| decode_vote(&vote)).transpose()
+    }
+
+    /// Waits until no append awaits a sync.
+    pub(super) async fn await_flushed(&self) -> io::Result<()> {
+        self.flusher.await_pending().await
     }
 
     /// Writes the membership `founders` before Raft starts, if the log needs it. That is so for an empty log, and for
@@ -119,9 +139,7 @@ impl LogStore {
         checkpoint: Option<&Checkpoint>,
     ) -> io::Result<()> {
         let Some(last) = self.log.state().last.filter(|_| *founders == BTreeSet::from([me])) else { return Ok(()) };
-        let described = checkpoint.cloned();
-        let newest = self.run_blocking(Lane::Read, move |store| store.newest_membership(last, described.as_ref()));
-        let Some(membership) = newest.await? else { return Ok(()) };
+        let Some(membership) = self.read_membership(last, checkpoint).await? else { return Ok(()) };
         let is_replaced = |old: &ReplicaId| old.broker == me.broker && old.incarnation < me.incarnation;
         let voters: BTreeSet<ReplicaId> = membership.voter_ids().collect();
         let others = voters.iter().any(|voter| voter.broker != me.broker);
@@ -156,6 +174,19 @@ impl LogStore {
         let Some(last) = self.log.state().last else { return Ok(Vec::new()) };
         let membership = self.newest_membership(last, checkpoint)?;
         Ok(membership.map(|membership| membership.get_joint_config().clone()).unwrap_or_default())
+    }
+
+    /// As [`LogStore::newest_membership`], on the disk's threads if there are entries to read.
+    async fn read_membership(
+        &self,
+        last: LogId,
+        checkpoint: Option<&Checkpoint>,
+    ) -> io::Result<Option<RaftMembership>> {
+        if checkpoint.is_some_and(|checkpoint| checkpoint.id == last) {
+            return self.newest_membership(last, checkpoint);
+        }
+        let checkpoint = checkpoint.cloned();
+        self.run_blocking(Lane::Read, move |store| store.newest_membership(last, checkpoint.as_ref())).await
     }
 
     /// Returns the membership in force at the log's end: from the entries after the checkpoint, or else from that.
@@ -283,20 +314,15 @@ impl LogStore {
                 let there = range.start.max(has.start.0)..range.end.min(has.end.0);
                 if there.is_empty() { Ok(Vec::new()) } else { self.summaries(there) }
             }
-            // A start reads the first entry for its id alone: those below the checkpoint are not applied again.
-            Err(LogError::Damaged(_)) if let Some(id) = self.id_below_checkpoint(&range) => {
-                Ok(vec![entry(id, EntryPayload::Blank)])
-            }
             _ => self.summaries(range),
         }
     }
 
-    /// Returns the id of the only entry in a range, if a restart begins after it.
-    fn id_below_checkpoint(&self, range: &std::ops::Range<u64>) -> Option<LogId> {
+    /// Returns the id of the only entry in a range, if it is applied.
+    fn id_if_applied(&self, range: &std::ops::Range<u64>) -> Option<LogId> {
         let index = RaftIndex(range.start);
-        let group = self.journal.group(self.id);
-        let is_below = group.checkpoint().is_some_and(|checkpoint| index <= checkpoint.id.index);
-        let ids = self.log.last_ids(index..=index).filter(|_| is_below && range.end == range.start + 1)?;
+        let ids =
+            self.log.last_ids(index..=index).filter(|_| Some(index) <= self.applied && range.end == range.start + 1)?;
         ids.first().copied()
     }
 
@@ -328,11 +354,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if range.is_empty() {
             return Ok(Vec::new());
         }
+        // A core that starts reads the first entry for its id alone. That entry may be cold, or damaged.
+        if let Some(id) = self.id_if_applied(&range) {
+            return Ok(vec![entry(id, EntryPayload::Blank)]);
+        }
         self.run_blocking(Lane::Read, move |store| store.entries(range)).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<RaftVote>, io::Error> {
-        self.journal.group(self.id).vote.map(|vote| decode_vote(&vote)).transpose()
+        self.stored_vote()
     }
 
     /// Answers from the epoch table: openraft's own search reads an entry for each term.
@@ -354,7 +384,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     /// Reads entries for a follower: from memory, or else from the disk in turn. Returns none if the first one is lost
     /// or damaged, which openraft sends as a heartbeat: an error would end this leader, and the next one as well.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>, io::Error> {
-        let range = RaftIndex(start)..RaftIndex(end);
+        let range = RaftIndex(start)..RaftIndex(end.min(start + ENTRIES_PER_REQUEST));
         let stored = match self.log.cached_entries(&range, STORED_BYTES_PER_READ).map_err(to_io)? {
             Some(stored) => stored,
             None => self.read_in_turn(range).await?,
@@ -499,98 +529,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-fn header(batch: &[u8]) -> io::Result<BatchHeader> {
-    BatchHeader::parse(batch).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-}
-
-/// Checks that a batch has the offset here that its leader gave it: equal index means equal offset on every replica.
-fn check_offset(entry: &RaftEntry, next_offset: Offset) -> io::Result<()> {
-    let EntryPayload::Normal(Command::Replicated(batch)) = &entry.payload else { return Ok(()) };
-    let header = header(batch)?;
-    let term = **entry.log_id.committed_leader_id();
-    if header.base_offset != next_offset.0 || u64::try_from(header.leader_epoch) != Ok(term) {
-        let text = format!(
-            "entry {} comes from its leader with offset {} and epoch {}, and would have offset {next_offset} here",
-            log_id(&entry.log_id),
-            header.base_offset,
-            header.leader_epoch,
-        );
-        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-    }
-    Ok(())
-}
-
 fn to_io(error: LogError) -> io::Error {
     match error {
         LogError::Io(error) => error,
         other => io::Error::other(other),
     }
-}
-
-/// Returns the entry as it is stored at `next_offset`.
-fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<NewEntry> {
-    let id = log_id(&entry.log_id);
-    let body = match entry.payload {
-        EntryPayload::Blank => raft_body(RaftEntryKind::Blank, bytes::Bytes::new()),
-        EntryPayload::Membership(membership) => raft_body(RaftEntryKind::Membership, encode_membership(&membership)),
-        EntryPayload::Normal(Command::Records(batch) | Command::Replicated(batch)) => Body::Records(batch),
-        EntryPayload::Normal(Command::Machine(command)) => raft_body(RaftEntryKind::Command, command),
-        EntryPayload::Normal(Command::Conditional(index, base_offset, placed)) => match placed {
-            _ if (index, base_offset) != (id.index, next_offset) => {
-                raft_body(RaftEntryKind::Blank, bytes::Bytes::new())
-            }
-            Placed::Records(batch) => Body::Records(batch),
-            Placed::Machine(command) => raft_body(RaftEntryKind::Command, command),
-        },
-        EntryPayload::Normal(Command::Stored(_)) => {
-            return Err(io::Error::other("an entry read for applying is never appended"));
-        }
-    };
-    Ok(NewEntry { id, body })
-}
-
-fn body_bytes(body: &Body) -> u64 {
-    let bytes = match body {
-        Body::Records(batch) => batch.len(),
-        Body::Raft { body, .. } => HEADER_BYTES + body.len(),
-    };
-    u64::try_from(bytes).expect("a length fits")
-}
-
-fn raft_body(kind: RaftEntryKind, body: bytes::Bytes) -> Body {
-    Body::Raft { kind, body }
-}
-
-fn entry(id: crate::ids::LogId, payload: EntryPayload<Command, crate::ids::ReplicaId, ()>) -> RaftEntry {
-    RaftEntry { log_id: raft_log_id(id), payload }
-}
-
-/// Returns an entry as the applier sees it: the header, and the body of Raft's own entries.
-pub(super) fn summary_entry(summary: EntrySummary) -> io::Result<RaftEntry> {
-    let id = summary.id;
-    let payload = match &summary.raft_body {
-        Some((RaftEntryKind::Blank, _)) => EntryPayload::blank(),
-        Some((RaftEntryKind::Membership, body)) => EntryPayload::Membership(decode_membership(body)?),
-        Some((RaftEntryKind::Command | RaftEntryKind::Lost, _)) | None => {
-            EntryPayload::Normal(Command::Stored(Box::new(summary)))
-        }
-    };
-    Ok(entry(id, payload))
-}
-
-fn is_lost(stored: &StoredEntry) -> bool {
-    matches!(stored.body, Body::Raft { kind: RaftEntryKind::Lost, .. })
-}
-
-fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
-    let payload = match stored.body {
-        Body::Records(batch) => EntryPayload::Normal(Command::Records(batch)),
-        Body::Raft { kind: RaftEntryKind::Blank, .. } => EntryPayload::blank(),
-        Body::Raft { kind: RaftEntryKind::Membership, body } => EntryPayload::Membership(decode_membership(&body)?),
-        Body::Raft { kind: RaftEntryKind::Command, body } => EntryPayload::Normal(Command::Machine(body)),
-        Body::Raft { kind: RaftEntryKind::Lost, .. } => {
-            return Err(io::Error::other(format!("entry {} was lost: nobody knows what to send", stored.id)));
-        }
-    };
-    Ok(entry(stored.id, payload))
 }

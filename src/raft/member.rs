@@ -2,78 +2,39 @@
 
 use std::sync::Arc;
 
-use futures::StreamExt;
 use futures::stream::BoxStream;
-use openraft::RaftMetrics;
-use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::Fatal;
+use futures::{FutureExt, StreamExt};
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 
-use super::applier::{Applier, decode_stored_membership};
+use super::applier::decode_stored_membership;
+use super::core::{Core, Metrics, Raft, Stopped};
 use super::reserve::{Purpose, reserve};
-use super::runtime::{Health, OrderedReceiver};
 use super::shared_machine::SharedMachine;
 use super::transport::ReplicaHandle;
 use super::transport::groups::{Answers, Behind, ReplicaState};
-use super::types::{AppendRequest, RaftVote, Runtime, TypeConfig, raft_log_id};
+use super::types::{AppendRequest, RaftVote, TypeConfig, raft_log_id};
 use crate::ids::{BrokerId, RaftIndex, ReplicaId, Term};
 use crate::log::{Checkpoint, Log, LogError};
 use crate::net::BoxFuture;
-use crate::sync::{Mutex, MutexGuard};
-
-pub(super) type Raft = openraft::Raft<TypeConfig, Applier>;
 
 /// A replica and its core.
 pub(super) struct GroupMember {
-    me: ReplicaId,
-    raft: Raft,
-    machine: Arc<dyn SharedMachine>,
-    log: Arc<Log>,
-    voted: Option<Term>,
-    seed: u64,
-    health: Arc<Health>,
-    /// The replica's state as its core last reported it: it is asked for all the time.
-    stood: Mutex<CachedState>,
+    pub(super) me: ReplicaId,
+    pub(super) core: Arc<Core>,
+    pub(super) machine: Arc<dyn SharedMachine>,
+    pub(super) log: Arc<Log>,
+    pub(super) voted: Option<Term>,
 }
 
-struct CachedState {
-    metrics: OrderedReceiver<RaftMetrics<TypeConfig>>,
-    standing: ReplicaState,
-    last: Option<RaftIndex>,
-    /// If it leads: the other voters, and the last entry that each is known to hold.
-    held: Vec<(ReplicaId, Option<RaftIndex>)>,
+/// On a leader: the other voters that are not known to hold `index`, and the last entry that each is known to hold.
+fn voters_without(metrics: &Metrics, index: Option<u64>) -> impl Iterator<Item = (ReplicaId, Option<u64>)> {
+    let held = metrics.replication.iter().flatten().map(|(replica, held)| (*replica, held.map(|id| id.index())));
+    let votes = |replica: ReplicaId| metrics.membership_config.voter_ids().any(|voter| voter == replica);
+    held.filter(move |(replica, held)| *held < index && *replica != metrics.id && votes(*replica))
 }
 
-impl CachedState {
-    fn new(mut metrics: OrderedReceiver<RaftMetrics<TypeConfig>>, me: ReplicaId) -> Self {
-        let standing = standing(&metrics.borrow_and_update(), me);
-        let mut stood = Self { metrics, standing, last: None, held: Vec::new() };
-        stood.update(me);
-        stood
-    }
-
-    fn look(&mut self, me: ReplicaId) -> &Self {
-        if self.metrics.has_news() {
-            self.update(me);
-        }
-        self
-    }
-
-    fn update(&mut self, me: ReplicaId) {
-        let metrics = self.metrics.borrow_and_update();
-        self.standing = standing(&metrics, me);
-        self.last = metrics.last_log_index.map(RaftIndex);
-        self.held.clear();
-        if let Some(held) = &metrics.replication {
-            let held = |replica| held.get(&replica).and_then(|id| id.as_ref().map(|id| RaftIndex(id.index())));
-            let voters = metrics.membership_config.membership().voter_ids().filter(|replica| *replica != me);
-            self.held.extend(voters.map(|replica| (replica, held(replica))));
-        }
-    }
-}
-
-fn standing(metrics: &RaftMetrics<TypeConfig>, me: ReplicaId) -> ReplicaState {
+fn standing(metrics: &Metrics, me: ReplicaId) -> ReplicaState {
     let leader = &metrics.vote.leader_id;
     ReplicaState {
         term: Term(leader.term),
@@ -85,54 +46,37 @@ fn standing(metrics: &RaftMetrics<TypeConfig>, me: ReplicaId) -> ReplicaState {
 }
 
 impl GroupMember {
-    pub(super) fn new(
-        me: ReplicaId,
-        raft: Raft,
-        machine: Arc<dyn SharedMachine>,
-        log: Arc<Log>,
-        voted: Option<Term>,
-        seed: u64,
-        health: Arc<Health>,
-    ) -> Self {
-        let stood = Mutex::new(CachedState::new(raft.metrics(), me));
-        Self { me, raft, machine, log, voted, seed, health, stood }
-    }
-
-    fn stood(&self) -> MutexGuard<'_, CachedState> {
-        self.stood.lock()
-    }
-
     /// Returns the vote of its current leader, which may be itself, if that leader's term is at most `over`.
     fn leader_that_is_over(&self, over: Option<Term>) -> Option<RaftVote> {
-        let vote = self.raft.metrics().borrow_watched().vote;
+        let vote = self.core.metrics(|metrics| metrics.vote);
         (vote.committed && over.is_some_and(|over| vote.leader_id.term <= over.0)).then_some(vote)
     }
 
     fn leads(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.running_state.is_ok() && metrics.state.is_leader()
+        self.core.metrics(|metrics| metrics.running_state.is_ok() && metrics.state.is_leader())
     }
 
     /// Ends openraft's lease of a leader that the failure detector has given up. The core is told that this leader has
     /// handed over to another. A core that follows another leader by now ignores that.
-    async fn give_up(&self, leader: Option<RaftVote>) -> Result<(), Fatal<TypeConfig>> {
+    async fn give_up(&self, raft: &Raft, leader: Option<RaftVote>) -> Result<(), Stopped> {
         match leader.filter(|vote| vote.leader_id.voted_for != self.me) {
             Some(vote) => {
                 let handed_over = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);
-                self.raft.handle_transfer_leader(handed_over).await.map(drop)
+                raft.handle_transfer_leader(handed_over).await.map(drop)
             }
             None => Ok(()),
         }
     }
 
-    /// Runs `work` with the group's own randomness.
-    fn seeded<'a, T: Send + 'a>(
-        &self,
-        work: impl Future<Output = Result<T, impl std::fmt::Display>> + Send + 'a,
-    ) -> BoxFuture<'a, Result<T, String>> {
-        let seed = self.seed;
-        Box::pin(async move { Runtime::scope(seed, work).await.map_err(|error| error.to_string()) })
+    /// Runs `work` on the core, which wakes for it.
+    fn on_core<'a, T: Send + 'a, F>(
+        &'a self,
+        work: impl FnOnce(Arc<Raft>) -> F + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, String>>
+    where
+        F: Future<Output = Result<T, Stopped>> + Send + 'a,
+    {
+        Box::pin(async move { self.core.run(work).await.map_err(|error| error.to_string()) })
     }
 }
 
@@ -142,8 +86,8 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn standing(&self) -> ReplicaState {
-        let standing = self.stood().look(self.me).standing;
-        ReplicaState { alive: standing.alive && self.health.is_whole(), ..standing }
+        let standing = self.core.metrics(|metrics| standing(metrics, self.me));
+        ReplicaState { alive: standing.alive && self.core.is_whole(), ..standing }
     }
 
     fn voted(&self) -> Option<Term> {
@@ -151,39 +95,37 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn behind(&self, mark: Option<RaftIndex>) -> Behind {
-        let mut stood = self.stood();
-        let CachedState { last, held, .. } = stood.look(self.me);
-        let end = |last: Option<RaftIndex>| last.map_or(0, |last| last.0 + 1);
-        let behind = held.iter().filter(|(_, held)| *held < mark);
-        let voters = behind.map(|(replica, held)| (replica.broker, end(*last).saturating_sub(end(*held)))).collect();
-        Behind { last: *last, voters }
+        self.core.metrics(|metrics| {
+            let end = |last: Option<u64>| last.map_or(0, |last| last + 1);
+            let lacking = |(replica, held): (ReplicaId, _)| {
+                (replica.broker, end(metrics.last_log_index).saturating_sub(end(held)))
+            };
+            let voters = voters_without(metrics, mark.map(|mark| mark.0)).map(lacking).collect();
+            Behind { last: metrics.last_log_index.map(RaftIndex), voters }
+        })
     }
 
     fn lacks(&self, broker: BrokerId) -> bool {
-        let mut stood = self.stood();
-        let CachedState { last, held, .. } = stood.look(self.me);
-        held.iter().any(|(replica, held)| replica.broker == broker && held < last)
+        self.core.metrics(|metrics| voters_without(metrics, metrics.last_log_index).any(|(it, _)| it.broker == broker))
     }
 
     fn heartbeat(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            let trigger = self.raft.trigger();
-            // Fails only if the core has stopped.
-            let told = async { trigger.reset_backoff([]).await.and(trigger.heartbeat().await) };
-            drop(Runtime::scope(self.seed, told).await);
-        })
+        let told = self.on_core(|raft| async move {
+            raft.trigger().reset_backoff([]).await?;
+            raft.trigger().heartbeat().await
+        });
+        // Fails only if the core has stopped.
+        Box::pin(told.map(drop))
     }
 
     fn elect(&self, over: Option<Term>) -> BoxFuture<'_, ()> {
         let leader = self.leader_that_is_over(over);
-        Box::pin(async move {
-            let stand = async {
-                self.give_up(leader).await?;
-                self.raft.trigger().elect(true).await
-            };
-            // Fails only if the core has stopped.
-            drop(Runtime::scope(self.seed, stand).await);
-        })
+        let stood = self.on_core(move |raft| async move {
+            self.give_up(&raft, leader).await?;
+            raft.trigger().elect(true).await
+        });
+        // Fails only if the core has stopped.
+        Box::pin(stood.map(drop))
     }
 
     fn reserve(&self, bytes: u64, what: Purpose) -> BoxFuture<'_, Result<(), LogError>> {
@@ -191,8 +133,22 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn append(&self, requests: BoxStream<'static, AppendRequest>) -> BoxFuture<'_, Answers> {
-        let answers = Runtime::scope(self.seed, async { self.raft.stream_append(requests) });
-        Box::pin(async move { answers.await.map(|answer| answer.map_err(|error| error.to_string())).boxed() })
+        let core = Arc::clone(&self.core);
+        // The core wakes when the first answer is awaited: the caller goes on with the sessions of other groups.
+        let answers = async move {
+            match core.run(|raft| async move { Ok((raft.stream_append(requests).boxed(), raft)) }).await {
+                // It stays awake as long as the session lasts.
+                Ok((answers, raft)) => answers
+                    .inspect(move |_| {
+                        let _held = &raft;
+                    })
+                    .boxed(),
+                Err(stopped) => futures::stream::iter([Err(stopped)]).boxed(),
+            }
+        };
+        Box::pin(std::future::ready(
+            answers.flatten_stream().map(|answer| answer.map_err(|error| error.to_string())).boxed(),
+        ))
     }
 
     fn vote(
@@ -213,18 +169,19 @@ impl ReplicaHandle for GroupMember {
             // The core takes this as if it had asked the candidate to lead in its place.
             request.leadership_transfer = true;
         }
-        self.seeded(async move {
-            self.give_up(leader).await?;
-            if pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await }
+        self.on_core(move |raft| async move {
+            self.give_up(&raft, leader).await?;
+            let answer = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
+            answer.map_err(|error| error.into_fatal().unwrap_or(Stopped::Stopped))
         })
     }
 
     fn transfer(&self, request: TransferLeaderRequest<TypeConfig>) -> BoxFuture<'_, Result<(), String>> {
-        self.seeded(async move { self.raft.handle_transfer_leader(request).await.map(drop) })
+        self.on_core(|raft| async move { raft.handle_transfer_leader(request).await.map(drop) })
     }
 
     fn install(&self, vote: RaftVote, snapshot: Checkpoint) -> BoxFuture<'_, Result<RaftVote, String>> {
-        self.seeded(async move {
+        Box::pin(async move {
             // openraft does not check this.
             if snapshot.id.term.0 > vote.leader_id.term {
                 return Err(format!("a snapshot at {} of a leader in term {}", snapshot.id, vote.leader_id.term));
@@ -235,8 +192,8 @@ impl ReplicaHandle for GroupMember {
             let last_membership = decode_stored_membership(&snapshot.membership).map_err(|error| error.to_string())?;
             let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(raft_log_id(snapshot.id)), last_membership };
             let snapshot = SnapshotOf::<TypeConfig, Checkpoint> { meta, snapshot };
-            let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-            installed.map(|response| response.vote).map_err(|error| error.to_string())
+            let installed = self.on_core(|raft| async move { raft.install_full_snapshot(vote, snapshot).await });
+            installed.await.map(|response| response.vote)
         })
     }
 }

@@ -9,7 +9,9 @@
 
 pub mod applier;
 pub mod blocking;
+mod core;
 mod disk_full;
+mod entries;
 pub mod flusher;
 pub mod group;
 mod lag;
@@ -19,7 +21,9 @@ mod member;
 pub mod node;
 pub mod reserve;
 mod runtime;
+mod settings;
 pub mod shared_machine;
+mod small_flushes;
 pub mod transport;
 pub mod types;
 pub mod unclean_recovery;

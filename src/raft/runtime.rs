@@ -37,6 +37,12 @@ impl Health {
     pub async fn watch<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
         HEALTH.scope(self, work).await
     }
+
+    /// As [`Health::watch`], for all that a task does: a panic in `work` itself counts, too.
+    pub async fn guard<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
+        let _breaks = PanicGuard(Arc::clone(&self));
+        self.watch(work).await
+    }
 }
 
 /// Notes a panic when it is dropped at the end of a task.
@@ -77,8 +83,7 @@ impl AsyncRuntime for Ordered {
         let health = HEALTH.try_with(Arc::clone).ok();
         TokioRuntime::spawn(async move {
             let Some(health) = health else { return end_broker_on_panic("a Raft core", future).await };
-            let _breaks = PanicGuard(Arc::clone(&health));
-            health.watch(future).await
+            health.guard(future).await
         })
     }
 
@@ -153,14 +158,6 @@ impl<T> Clone for OrderedSender<T> {
 pub struct OrderedReceiver<T> {
     values: tokio_watch::Receiver<T>,
     changes: Arc<Notify>,
-}
-
-impl<T> OrderedReceiver<T> {
-    /// Whether a value was sent, or the sender dropped, since `borrow_and_update` was last called.
-    #[must_use]
-    pub fn has_news(&self) -> bool {
-        self.values.has_changed().unwrap_or(true)
-    }
 }
 
 impl<T> Clone for OrderedReceiver<T> {

@@ -86,8 +86,15 @@ impl ReplicaSet {
     /// Returns the open replicas, in order of id.
     #[must_use]
     pub fn open(&self) -> Vec<Arc<Replica>> {
-        let open = self.all().into_iter().filter_map(|(_, held)| match held {
-            HostedPartition::Online(replica) => Some(replica),
+        self.open_where(|_| true)
+    }
+
+    /// Returns those of them that are `wanted`, which is asked under the set's lock: it looks at a flag, and no more.
+    #[must_use]
+    pub fn open_where(&self, mut wanted: impl FnMut(&Replica) -> bool) -> Vec<Arc<Replica>> {
+        let set = self.read();
+        let open = set.held.values().filter_map(|held| match held {
+            HostedPartition::Online(replica) => wanted(replica).then(|| Arc::clone(replica)),
             HostedPartition::Offline(_) => None,
         });
         open.collect()

@@ -212,6 +212,12 @@ impl Replica {
         }
     }
 
+    /// What [`Replica::take_touched`] would return.
+    #[must_use]
+    pub fn is_touched(&self) -> bool {
+        self.published.touched.load(Ordering::Relaxed)
+    }
+
     /// Returns whether anything was applied, or configs changed, since the last call.
     #[must_use]
     pub fn take_touched(&self) -> bool {

@@ -16,9 +16,6 @@ use crate::raft::types::Placed;
 use crate::raft::{Command, ProposeError};
 use crate::sync::{Mutex, order};
 
-/// Requests taken from the queue in one go.
-const REQUESTS_PER_TURN: usize = 64;
-
 /// Runs until the replica is dropped or its core stops.
 pub(super) async fn run(
     replica: Weak<Replica>,
@@ -26,15 +23,13 @@ pub(super) async fn run(
     flaws: Flaws,
     mut queue: mpsc::Receiver<Request>,
 ) {
-    let mut turn = Vec::with_capacity(REQUESTS_PER_TURN);
     let shared = Shared::new(Arc::clone(&leader), flaws);
-    while queue.recv_many(&mut turn, REQUESTS_PER_TURN).await > 0 {
+    while let Some(request) = queue.recv().await {
         let Some(replica) = replica.upgrade() else { return };
-        for request in turn.drain(..) {
-            match request {
-                Request::Batch(submission) => propose_batch(&replica, &shared, submission).await,
-                Request::Command(body, done) => propose_command(&replica, &shared, body, done).await,
-            }
+
+        match request {
+            Request::Batch(submission) => propose_batch(&replica, &shared, submission).await,
+            Request::Command(body, done) => propose_command(&replica, &shared, body, done).await,
         }
     }
 }

@@ -74,15 +74,22 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
         let look = Round { full: second && round.is_multiple_of(FULL_ROUND), by_time: second && round == 0 };
         let checkpoint = look.full || checkpoint_is_due;
         let mut looked_at = Vec::new();
-        for replica in partitions.replicas.open() {
+        // Nothing changes in a partition that rests, but its configs and the age of its records.
+        let is_due = |replica: &Replica| {
+            look.by_time
+                || replica.is_touched()
+                || busy.contains(&replica.id())
+                || (checkpoint && !replica.group().is_resting())
+        };
+        for replica in partitions.replicas.open_where(is_due) {
             let touched = replica.take_touched();
-            let rests = second && busy.remove(&replica.id());
+            let was_busy = second && busy.remove(&replica.id());
             if touched {
                 has_marks = true;
                 busy.insert(replica.id());
             }
             // A partition that has just become idle gets a checkpoint: even after a crash, nothing has to be read back.
-            let checkpoint = checkpoint || (rests && !touched);
+            let checkpoint = checkpoint || (was_busy && !touched);
             if touched || look.full || checkpoint {
                 looked_at.push(Turn { replica, touched, checkpoint });
             }
@@ -93,6 +100,7 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
         tell(&partitions.controller, &turns.filter_map(std::future::ready).collect::<Vec<_>>().await);
         if second {
             partitions.flusher.room.look();
+            partitions.flusher.tidy_wal();
         }
         if checkpoint {
             partitions.controller.checkpoint().await;

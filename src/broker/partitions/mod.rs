@@ -4,6 +4,7 @@
 //! - [`reconcile`], [`open`], [`reopen`]: this broker holds what the controller says.
 //! - [`housekeeping`]: retention, checkpoints and flushes; [`producer_expiry`].
 //! - [`scrub`], [`online_repair`]: damage is found, and mended with what other replicas have.
+//! - [`rest`]: idle partitions give their Raft cores back.
 //! - [`page_cache`], [`lost_page_cache`]: what a power cut may have taken.
 //! - [`unclean_recovery`]: partitions that go on without their majority, as the operator said.
 
@@ -17,6 +18,7 @@ pub(super) mod producer_expiry;
 pub(super) mod reconcile;
 pub(super) mod reopen;
 mod reopen_queue;
+pub(super) mod rest;
 pub(super) mod scrub;
 mod state;
 pub(super) mod unclean_recovery;

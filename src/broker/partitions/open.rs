@@ -412,6 +412,10 @@ impl Partitions {
 
     async fn try_open(&self, id: PartitionId, wanted: &Wanted) -> Result<Arc<Replica>, NotOpened> {
         self.let_go(id).await;
+        if self.flusher.is_dead() {
+            // The write-ahead log may still have records of the log before.
+            return Err(NotOpened::Offline("a sync has failed".to_owned()));
+        }
         let clean = self.left_clean.lock().remove(&id);
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let config = log_config(&wanted.config);

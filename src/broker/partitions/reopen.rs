@@ -24,8 +24,9 @@ impl Partitions {
     /// Names partitions offline whose Raft core here has ended, so that operators and other brokers know. If it is the
     /// controller's, the broker ends.
     pub(crate) async fn name_ended(&self, stop: &watch::Receiver<bool>) {
-        let has_ended = |replica: &Arc<Replica>| !replica.group().member().standing().alive;
-        let ended: Vec<Arc<Replica>> = self.replicas.open().into_iter().filter(has_ended).collect();
+        let has_ended = |replica: &Arc<Replica>| !replica.group().is_alive();
+        let awake = self.replicas.open_where(|replica| !replica.group().is_resting());
+        let ended: Vec<Arc<Replica>> = awake.into_iter().filter(has_ended).collect();
         let is_controller_whole = self.controller.is_alive();
         // A stop ends all cores.
         if *stop.borrow() {

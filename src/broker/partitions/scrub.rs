@@ -21,6 +21,8 @@ const BEGIN_AFTER: Duration = Duration::from_secs(5);
 /// The shortest time between two rounds, so that small logs are not read all the time.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
 const STEP_BYTES: u64 = 256 << 10;
+/// A step counts as so many bytes at least: it opens a file and waits for the device, however little it reads.
+const STEP_BYTES_MIN: u64 = 64 << 10;
 
 /// What reads the logs, and how fast.
 pub(crate) struct Scrub {
@@ -91,7 +93,8 @@ impl Scrub {
                 tracing::warn!(partition = %id, entries = done.rewritten, "entries were damaged on the device and whole in memory: they are written again");
             }
             if done.bytes > 0 {
-                sleep(Duration::from_secs(1).mul_f64(as_f64(done.bytes) / as_f64(self.rate))).await;
+                let counted = done.bytes.max(STEP_BYTES_MIN.min(bytes_max));
+                sleep(Duration::from_secs(1).mul_f64(as_f64(counted) / as_f64(self.rate))).await;
             }
             place = done.next;
             if place.is_none() {

@@ -1,5 +1,6 @@
 //! openraft's network over the links to the peers.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ use super::{CHUNK_BYTES, proto};
 use crate::ids::{PartitionId, ReplicaId, Term};
 use crate::log::Checkpoint;
 use crate::protocol::batch::crc32c;
-use crate::raft::types::{TypeConfig, encode_vote};
+use crate::raft::types::{RaftLogId, TypeConfig, encode_vote};
+use crate::sync::Mutex;
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -39,13 +41,22 @@ pub struct GroupNetwork {
     peers: Arc<Peers>,
     votes: Arc<dyn VotePolicy>,
     group: PartitionId,
+    known: Arc<Known>,
 }
+
+/// What followers had acknowledged to a leader that wakes, until its new core has been told.
+type Known = Mutex<BTreeMap<ReplicaId, RaftLogId>>;
 
 impl GroupNetwork {
     /// The network of `group`, over the links to its peers.
     #[must_use]
     pub fn new(peers: Arc<Peers>, votes: Arc<dyn VotePolicy>, group: PartitionId) -> Self {
-        Self { peers, votes, group }
+        Self { peers, votes, group, known: Arc::default() }
+    }
+
+    /// Has the next probe of each of these followers answered here, with the last entry that it holds.
+    pub(in crate::raft) fn set_known(&self, held: BTreeMap<ReplicaId, RaftLogId>) {
+        *self.known.lock() = held;
     }
 }
 
@@ -54,7 +65,17 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
 
     async fn new_client(&mut self, replica: ReplicaId, (): &()) -> Peer {
         let (peers, votes) = (Arc::clone(&self.peers), Arc::clone(&self.votes));
-        Peer { peers, votes, target: Target { group: self.group, replica }, is_refused: Arc::default() }
+        Peer {
+            peers,
+            votes,
+            target: Target { group: self.group, replica },
+            is_refused: Arc::default(),
+            known: Some(Arc::clone(&self.known)),
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, replica: ReplicaId, (): &()) -> Peer {
+        Peer { known: None, ..self.new_client(replica, &()).await }
     }
 }
 
@@ -66,6 +87,8 @@ pub struct Peer {
     target: Target,
     /// Whether the replica did not take the last request.
     is_refused: Arc<AtomicBool>,
+    /// Not for heartbeats, whose answers renew the lease.
+    known: Option<Arc<Known>>,
 }
 
 impl Peer {
@@ -184,7 +207,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        futures::future::ready(Ok(session::run(self.route(), input))).boxed()
+        // The request is not taken from `input`: so no entry is read, and the answer renews no lease.
+        let answers = match self.known.take().and_then(|known| known.lock().remove(&self.target.replica)) {
+            Some(held) => Box::pin(stream::iter([Ok(Ok(Some(held)))])),
+            None => session::run(self.route(), input),
+        };
+        futures::future::ready(Ok(answers)).boxed()
     }
 
     async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, option: RPCOption) -> Rpc<VoteResponse<TypeConfig>> {

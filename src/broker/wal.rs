@@ -1,0 +1,46 @@
+//! The write-ahead log at a start, and for commands that work on a data directory: it is replayed before a log is read.
+
+use std::io;
+use std::sync::Arc;
+
+use super::identity::{self, IdentityError};
+use crate::flaws::Flaws;
+use crate::log::disk::Disk;
+use crate::log::journal::Journal;
+use crate::log::wal::{self, Replayed, Wal};
+
+/// Replays the write-ahead log if the last run has left records in it, and notes that it has none. Blocks.
+pub(super) fn replay(disk: &Arc<dyn Disk>, journal: &Journal, flaws: Flaws) -> Result<Replayed, IdentityError> {
+    if !identity::uses_wal(disk)? {
+        return Ok(Replayed::default());
+    }
+    let replayed = wal::replay(disk.as_ref(), journal, flaws);
+    let replayed = replayed.map_err(|source| IdentityError::Io { doing: "replay the write-ahead log", source })?;
+    // Before a log is opened, which may cut its files and give their places to other entries.
+    identity::note_wal(disk, false)?;
+    for damage in &replayed.damage {
+        tracing::error!(
+            damage,
+            "the write-ahead log is damaged; each partition that lacks entries is named when it is read"
+        );
+    }
+    Ok(replayed)
+}
+
+/// Opens the write-ahead log, after [`replay`]. On a full disk the broker does without it. Blocks.
+pub(super) fn open(
+    disk: &Arc<dyn Disk>,
+    file_bytes: u64,
+    epoch: u64,
+    flaws: Flaws,
+) -> Result<Option<Wal>, IdentityError> {
+    let opened = Wal::open(Arc::clone(disk), file_bytes, epoch, flaws);
+    match opened {
+        Ok(wal) => identity::note_wal(disk, true).map(|()| Some(wal)),
+        Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+            tracing::warn!("the disk has no room for the write-ahead log: small writes are slower until a restart");
+            Ok(None)
+        }
+        Err(source) => Err(IdentityError::Io { doing: "open the write-ahead log", source }),
+    }
+}

@@ -1,0 +1,82 @@
+//! One of the WAL's two files, as it is written.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::sync::Arc;
+
+use super::frame::{BLOCK_BYTES, HEADERS_BYTES, encode_headers};
+use crate::log::append::room_for_batches;
+use crate::log::disk::{Disk, DiskFile, Open};
+
+/// The names of the WAL's files, at the top of the data directory.
+pub const FILES: [&str; 2] = ["wal.0", "wal.1"];
+
+/// A file is filled with zeros in steps of this size: the frame that takes a step waits for it.
+const STEP_BYTES: u64 = 256 << 10;
+
+#[derive(Debug)]
+pub(super) struct WalFile {
+    /// Which of [`FILES`] it is.
+    pub(super) number: usize,
+    pub(super) epoch: u64,
+    file: Arc<dyn DiskFile>,
+    /// Where the next frame goes.
+    end: u64,
+    /// How many bytes have blocks. To sync one of these, the filesystem writes nothing of its own.
+    filled: u64,
+}
+
+impl WalFile {
+    /// Opens or creates a file, and ends its frames. Its name is not synced.
+    pub(super) fn open(disk: &dyn Disk, number: usize, epoch: u64) -> io::Result<Self> {
+        let file = match disk.open(FILES[number], Open::Existing) {
+            Err(error) if error.kind() == ErrorKind::NotFound => disk.open(FILES[number], Open::New)?,
+            opened => opened?,
+        };
+        file.keep_open();
+        // A power cut may have kept the length without the blocks.
+        let filled = file.len()?.max(HEADERS_BYTES as u64);
+        file.allocate(0, filled)?;
+        let mut this = Self { number, epoch, file, end: 0, filled };
+        this.begin_epoch(epoch)?;
+        Ok(this)
+    }
+
+    /// Ends all frames, durably.
+    pub(super) fn begin_epoch(&mut self, epoch: u64) -> io::Result<()> {
+        (self.epoch, self.end) = (epoch, 0);
+        self.append(&encode_headers(epoch))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.end == HEADERS_BYTES as u64
+    }
+
+    /// Returns whether a frame fits, if the file grows to `limit` at most, and takes no space that batches may not.
+    pub(super) fn make_room(&mut self, disk: &dyn Disk, frame_bytes: usize, limit: u64) -> io::Result<bool> {
+        static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+        let end = self.end + frame_bytes as u64;
+        if end > limit || end <= self.filled {
+            return Ok(end <= limit);
+        }
+        let to = end.next_multiple_of(STEP_BYTES).min(limit.next_multiple_of(BLOCK_BYTES as u64));
+        if room_for_batches(disk.space()?) < to - self.filled {
+            return Ok(false);
+        }
+        match self.file.allocate(self.filled, to - self.filled) {
+            Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(false),
+            allocated => allocated?,
+        }
+        let zeros: Vec<_> = (end..to).step_by(BLOCK_BYTES).map(|_| IoSlice::new(&ZEROS)).collect();
+        self.file.write_at(end, &zeros)?;
+        self.filled = to;
+        Ok(true)
+    }
+
+    /// Writes and syncs bytes that have room.
+    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_at(self.end, &[IoSlice::new(bytes)])?;
+        self.end += bytes.len() as u64;
+        // A failed sync is final, and must not look like a full disk.
+        self.file.sync().map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,163 @@
+//! The bytes of a WAL file: its header twice, then frames. Each begins on a block, so that no write touches what is durable.
+//!
+//! | | Fields, big-endian |
+//! |---|---|
+//! | header | CRC, magic, epoch |
+//! | frame | CRC of the head, length of the head, head, the bytes of each record, zeros |
+//! | head | epoch, number, places of its records; epoch and places of the frame before |
+//! | place | partition, the point behind the bytes, their length and CRC |
+
+use bytes::{BufMut, Bytes};
+
+use crate::ids::{PartitionId, PartitionIndex, TopicId};
+use crate::log::checkpoint::FlushedPoint;
+use crate::log::codec::{Malformed, Reader, put_count};
+use crate::protocol::batch::crc32c;
+
+pub(super) const BLOCK_BYTES: usize = 4096;
+/// Where a file's first frame begins.
+pub(super) const HEADERS_BYTES: usize = 2 * BLOCK_BYTES;
+const MAGIC: [u8; 4] = *b"OTW1";
+const PLACE_BYTES: usize = 80;
+/// A frame's head without places, with its CRC and length.
+const HEAD_BYTES: usize = 40;
+
+/// Where the bytes of a record belong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Place {
+    pub(super) partition: PartitionId,
+    pub(super) end: FlushedPoint,
+    len: u32,
+    crc: u32,
+}
+
+/// What a frame says of itself, and of the one before it, which was durable by then.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Head {
+    pub(super) epoch: u64,
+    /// Counts the frames of a run, from 1.
+    pub(super) number: u64,
+    pub(super) places: Vec<Place>,
+    pub(super) previous_epoch: u64,
+    pub(super) previous_places: Vec<Place>,
+}
+
+/// A frame that was read back.
+pub(super) struct Frame {
+    pub(super) head: Head,
+    /// The records whose bytes match their CRC.
+    pub(super) records: Vec<(Place, Bytes)>,
+}
+
+impl Place {
+    pub(super) fn new(partition: PartitionId, end: FlushedPoint, bytes: &[u8]) -> Self {
+        Self { partition, end, len: u32::try_from(bytes.len()).expect("a record is small"), crc: crc32c(&[bytes]) }
+    }
+
+    /// The position of the first byte in its segment.
+    pub(super) fn start(&self) -> u64 {
+        self.end.place.position - u64::from(self.len)
+    }
+
+    fn encode_all(places: &[Self], out: &mut Vec<u8>) {
+        put_count(out, places.len());
+        for place in places {
+            out.put_slice(&place.partition.topic.0);
+            out.put_i32(place.partition.partition.0);
+            place.end.encode(out);
+            out.put_u32(place.len);
+            out.put_u32(place.crc);
+        }
+    }
+
+    fn decode_all(from: &mut Reader) -> Result<Vec<Self>, Malformed> {
+        (0..from.count(PLACE_BYTES)?).map(|_| Self::decode(from)).collect()
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, Malformed> {
+        let partition = PartitionId { topic: TopicId(from.array()?), partition: PartitionIndex(from.i32()?) };
+        let place = Self { partition, end: FlushedPoint::decode(from)?, len: from.u32()?, crc: from.u32()? };
+        if place.end.place.position < u64::from(place.len) { Err(Malformed) } else { Ok(place) }
+    }
+}
+
+impl Head {
+    /// The head of the next frame, if that goes to the same file.
+    pub(super) fn next(&self, places: Vec<Place>) -> Self {
+        let (epoch, number) = (self.epoch, self.number + 1);
+        Self { epoch, number, places, previous_epoch: epoch, previous_places: self.places.clone() }
+    }
+
+    fn bytes(&self) -> usize {
+        HEAD_BYTES + (self.places.len() + self.previous_places.len()) * PLACE_BYTES
+    }
+
+    /// The size of the whole frame.
+    pub(super) fn frame_bytes(&self) -> usize {
+        let records: usize = self.places.iter().map(|place| place.len as usize).sum();
+        (self.bytes() + records).next_multiple_of(BLOCK_BYTES)
+    }
+
+    /// The frame, with the bytes of each of its places.
+    pub(super) fn encode<'a>(&self, records: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.frame_bytes());
+        out.put_u32(0);
+        put_count(&mut out, self.bytes() - 8);
+        out.put_u64(self.epoch);
+        out.put_u64(self.number);
+        Place::encode_all(&self.places, &mut out);
+        out.put_u64(self.previous_epoch);
+        Place::encode_all(&self.previous_places, &mut out);
+        let crc = crc32c(&[&out[8..]]);
+        out[..4].copy_from_slice(&crc.to_be_bytes());
+        records.for_each(|bytes| out.put_slice(bytes));
+        out.resize(self.frame_bytes(), 0);
+        out
+    }
+}
+
+impl Frame {
+    /// Reads the frame that `bytes` begin with, if its head is whole and its epoch `counts`.
+    pub(super) fn decode(bytes: &Bytes, counts: impl Fn(u64) -> bool) -> Result<Self, Malformed> {
+        let mut from = Reader::new(bytes.clone());
+        let (crc, head) = (from.u32()?, from.bytes()?);
+        let mut from = Reader::new(head.clone());
+        let epoch = from.u64()?;
+        if !counts(epoch) || crc32c(&[&head]) != crc {
+            return Err(Malformed);
+        }
+        let (number, places) = (from.u64()?, Place::decode_all(&mut from)?);
+        let head =
+            Head { epoch, number, places, previous_epoch: from.u64()?, previous_places: Place::decode_all(&mut from)? };
+        let (mut records, mut at) = (Vec::new(), head.bytes());
+        for place in &head.places {
+            let range = at..at + place.len as usize;
+            at = range.end;
+            if bytes.get(range.clone()).is_some_and(|record| crc32c(&[record]) == place.crc) {
+                records.push((*place, bytes.slice(range)));
+            }
+        }
+        Ok(Self { head, records })
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.records.len() == self.head.places.len()
+    }
+}
+
+/// Both headers of a file.
+pub(super) fn encode_headers(epoch: u64) -> Vec<u8> {
+    let epoch = epoch.to_be_bytes();
+    let mut block = [&crc32c(&[&MAGIC, &epoch]).to_be_bytes()[..], &MAGIC, &epoch].concat();
+    block.resize(BLOCK_BYTES, 0);
+    block.repeat(2)
+}
+
+/// The epoch of a file. If a power cut has left two, either will do: the old frames were not needed any more, and no
+/// new one was written.
+pub(super) fn decode_headers(file: &[u8]) -> Option<u64> {
+    file.chunks(BLOCK_BYTES).take(2).find_map(|block| {
+        let epoch = u64::from_be_bytes(*block.get(8..)?.first_chunk()?);
+        (block[..16] == encode_headers(epoch)[..16]).then_some(epoch)
+    })
+}

@@ -1,0 +1,274 @@
+//! A replica's openraft instance, its *core*: shut down while the replica rests, and started again when it is needed
+//! (decision 19).
+//!
+//! # Invariants
+//! - A replica has one core at a time, and one applier for all of them.
+//! - A core rests only while no caller holds it. Its last metrics stand for it, until those of the next say the same.
+//! - Only a core that led when it was shut down is restored as the leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::{RaftMetrics, ServerState};
+
+use super::applier::Applier;
+use super::log_store::LogStore;
+use super::runtime::Health;
+use super::settings::raft_config;
+use super::transport::client::GroupNetwork;
+use super::types::{RaftLogId, Runtime, TypeConfig};
+use crate::ids::{ReplicaId, Term};
+use crate::sync::RwLock;
+
+pub(super) type Raft = openraft::Raft<TypeConfig, Applier>;
+pub(super) type Metrics = RaftMetrics<TypeConfig>;
+pub(super) type Stopped = Fatal<TypeConfig>;
+
+/// How long a leader that wakes waits until its core knows what the followers hold. No other broker is asked for that.
+const PROGRESS_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What each core of a replica is made of.
+pub(super) struct Parts {
+    pub(super) me: ReplicaId,
+    pub(super) store: LogStore,
+    pub(super) network: GroupNetwork,
+    pub(super) seed: u64,
+    pub(super) health: Arc<Health>,
+}
+
+pub(super) struct Core {
+    parts: Parts,
+    state: RwLock<State>,
+    /// The applier of a replica that rests. Held while a core is shut down or started.
+    parked: tokio::sync::Mutex<Option<Box<Applier>>>,
+    is_used: AtomicBool,
+    /// Whether the applier is parked, for looks at thousands of replicas.
+    is_resting: AtomicBool,
+}
+
+enum State {
+    Awake(Arc<Raft>),
+    /// Also while a core is shut down or started, and for good if the replica was stopped at rest.
+    Resting(Box<Metrics>),
+}
+
+/// The term in which `me` leads, if it does.
+pub(super) fn led_term(metrics: &Metrics, me: ReplicaId) -> Option<Term> {
+    // A restarted core still has the vote that it was elected with, but does not lead.
+    let leader = &metrics.vote.leader_id;
+    let leads = metrics.state.is_leader() && metrics.vote.committed && leader.voted_for == me;
+    leads.then_some(Term(leader.term))
+}
+
+/// Whether a core has nothing left to do.
+fn is_settled(metrics: &Metrics) -> bool {
+    let applied = metrics.last_applied;
+    let is_done = match &metrics.replication {
+        Some(held) => {
+            let membership = metrics.membership_config.membership();
+            let is_changing = membership.get_joint_config().len() > 1 || membership.learner_ids().next().is_some();
+            let is_applied = applied.map(|id| id.index()) == metrics.last_log_index;
+            !is_changing && is_applied && held.values().all(|held| *held == applied)
+        }
+        None => metrics.state.is_follower() && applied == metrics.local_committed,
+    };
+    is_done && metrics.running_state.is_ok()
+}
+
+/// What a leader's followers hold. Nothing if its whole log is purged: openraft then sends snapshots, not probes.
+fn held_by_followers(metrics: &Metrics) -> BTreeMap<ReplicaId, RaftLogId> {
+    let all = metrics.replication.iter().flatten();
+    let probed = all.filter(|(replica, held)| **replica != metrics.id && **held > metrics.purged);
+    probed.filter_map(|(replica, held)| Some((*replica, (*held)?))).collect()
+}
+
+impl Parts {
+    async fn start(&self, applier: Applier, restores_leader: bool) -> Result<Raft, Stopped> {
+        let settings = raft_config(self.store.id(), restores_leader).validate().expect("the settings are constants");
+        let store = self.store.with_applied(applier.last());
+        // Boxed, so that no caller's future has its size.
+        let core = Box::pin(Raft::new(self.me, Arc::new(settings), self.network.clone(), store, applier));
+        Runtime::scope(self.seed, Arc::clone(&self.health).watch(core)).await
+    }
+
+    /// Starts a core, and waits until it is where the last one was.
+    async fn resume(&self, applier: Applier, before: &Metrics) -> Result<Raft, Stopped> {
+        let held = held_by_followers(before);
+        let waits = !held.is_empty();
+        self.network.set_known(held);
+        let raft = self.start(applier, led_term(before, self.me).is_some()).await?;
+        // The core answers after it has published its first metrics.
+        raft.with_raft_state(|_| ()).await?;
+        if waits {
+            let is_there = |now: &Metrics| now.replication.is_none() || now.replication == before.replication;
+            drop(raft.wait(Some(PROGRESS_PATIENCE)).metrics(is_there, "knows its followers").await);
+        }
+        // Before any caller can have it stand in another term.
+        self.network.set_known(BTreeMap::new());
+        Ok(raft)
+    }
+}
+
+impl Core {
+    /// Starts a replica's first core.
+    pub(super) async fn start(parts: Parts, applier: Applier, restores_leader: bool) -> Result<Arc<Self>, Stopped> {
+        let state = RwLock::new(State::Awake(Arc::new(parts.start(applier, restores_leader).await?)));
+        Ok(Arc::new(Self { parts, state, parked: None.into(), is_used: true.into(), is_resting: false.into() }))
+    }
+
+    /// Looks at the metrics, and wakes nothing. `look` takes no lock.
+    pub(super) fn metrics<T>(&self, look: impl FnOnce(&Metrics) -> T) -> T {
+        match &*self.state.read() {
+            State::Awake(raft) => look(&raft.metrics().borrow_watched()),
+            State::Resting(metrics) => look(metrics),
+        }
+    }
+
+    /// Whether no task of a core has panicked.
+    pub(super) fn is_whole(&self) -> bool {
+        self.parts.health.is_whole()
+    }
+
+    pub(super) fn is_resting(&self) -> bool {
+        self.is_resting.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the core was asked for since the last call.
+    pub(super) fn take_used(&self) -> bool {
+        self.is_used.swap(false, Ordering::Relaxed)
+    }
+
+    fn if_awake(&self) -> Option<Arc<Raft>> {
+        match &*self.state.read() {
+            State::Awake(raft) => Some(Arc::clone(raft)),
+            State::Resting(_) => None,
+        }
+    }
+
+    /// Returns the core, and wakes it if it rests. It stays awake while the caller holds it.
+    pub(super) async fn awake(self: &Arc<Self>) -> Result<Arc<Raft>, Stopped> {
+        self.is_used.store(true, Ordering::Relaxed);
+        if let Some(raft) = self.if_awake() {
+            return Ok(raft);
+        }
+        // In a task of its own: a caller that stops waiting must not leave half a core.
+        let this = Arc::clone(self);
+        let wake = async move { Runtime::scope(this.parts.seed, this.wake()).await };
+        tokio::spawn(Arc::clone(&self.parts.health).guard(wake)).await.unwrap_or(Err(Fatal::Stopped))
+    }
+
+    /// Runs `work` on the core, with the group's own randomness.
+    pub(super) async fn run<T, F>(self: &Arc<Self>, work: impl FnOnce(Arc<Raft>) -> F) -> Result<T, Stopped>
+    where
+        F: Future<Output = Result<T, Stopped>>,
+    {
+        let raft = self.awake().await?;
+        Runtime::scope(self.parts.seed, work(raft)).await
+    }
+
+    async fn wake(&self) -> Result<Arc<Raft>, Stopped> {
+        let mut parked = self.parked.lock().await;
+        if let Some(raft) = self.if_awake() {
+            return Ok(raft);
+        }
+        self.is_resting.store(false, Ordering::Relaxed);
+        let applier = parked.take().ok_or(Fatal::Stopped)?;
+        let resumed = self.parts.resume(*applier, &self.metrics(Metrics::clone)).await;
+        let raft = Arc::new(resumed.inspect_err(|error| self.failed(error))?);
+        *self.state.write() = State::Awake(Arc::clone(&raft));
+        Ok(raft)
+    }
+
+    /// Shuts the core down if it is settled, and was not asked for since [`Core::take_used`]. Returns whether it did.
+    pub(super) async fn rest(&self) -> bool {
+        let mut parked = self.parked.lock().await;
+        let Some((raft, before)) = self.take_if_settled() else { return false };
+        // The core gets this after all that callers have sent it, which its metrics may not show yet.
+        let now = raft.with_raft_state(|state| (state.vote_ref().leader_id, state.log_ids.last().map(|id| id.index())));
+        if now.await != Ok((before.vote.leader_id, before.last_log_index)) {
+            *self.state.write() = State::Awake(raft);
+            return false;
+        }
+        match Runtime::scope(self.parts.seed, self.shut_down(raft, before)).await {
+            Ok((applier, metrics)) => {
+                (*parked, *self.state.write()) = (Some(Box::new(applier)), State::Resting(Box::new(metrics)))
+            }
+            Err(error) => self.failed(&error),
+        }
+        self.is_resting.store(parked.is_some(), Ordering::Relaxed);
+        parked.is_some()
+    }
+
+    fn take_if_settled(&self) -> Option<(Arc<Raft>, Metrics)> {
+        let mut state = self.state.write();
+        let State::Awake(raft) = &*state else { return None };
+        // Callers get the core under this lock only.
+        if Arc::strong_count(raft) > 1 || self.is_used.load(Ordering::Relaxed) || !self.is_whole() {
+            return None;
+        }
+        let (raft, metrics) = (Arc::clone(raft), Some(raft.metrics().borrow_watched().clone()).filter(is_settled)?);
+        *state = State::Resting(Box::new(metrics.clone()));
+        Some((raft, metrics))
+    }
+
+    /// Returns the applier, and the metrics that stand for the core from now on.
+    async fn shut_down(&self, raft: Arc<Raft>, before: Metrics) -> Result<(Applier, Metrics), Stopped> {
+        let returned = raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.when_dropped()))).await?;
+        drop(raft.shutdown().await);
+        let last = raft.metrics().borrow_watched().clone();
+        if last.running_state != Err(Fatal::Stopped) {
+            return Err(last.running_state.err().unwrap_or(Fatal::Panicked));
+        }
+        drop(raft);
+        let applier = returned.await.map_err(|_| Fatal::Stopped)?;
+        // The next core takes all of the log for flushed.
+        self.parts.store.await_flushed().await.map_err(|_| Fatal::Stopped)?;
+        // A late answer may have told the core of a later term, or elected it. It then wakes as after a restart.
+        let leads = before.state.is_leader() && last.current_term == before.current_term && last.vote == before.vote;
+        let (state, replication) =
+            if leads { (ServerState::Leader, before.replication) } else { (ServerState::Follower, None) };
+        let vote = self.parts.store.stored_vote().map_err(|_| Fatal::Stopped)?.unwrap_or(last.vote);
+        Ok((applier, Metrics { running_state: Ok(()), state, replication, vote, ..last }))
+    }
+
+    fn failed(&self, error: &Stopped) {
+        tracing::error!(partition = %self.parts.store.id(), %error, "a replica could not rest, or wake");
+        self.end_at_rest();
+    }
+
+    fn end_at_rest(&self) {
+        if let State::Resting(metrics) = &mut *self.state.write() {
+            (metrics.running_state, metrics.state) = (Err(Fatal::Stopped), ServerState::Shutdown);
+        }
+    }
+
+    /// Has the applier [capture a checkpoint](Applier::checkpoint). That neither wakes the core nor keeps it awake.
+    pub(super) async fn checkpoint(&self) {
+        let raft = match &mut *self.parked.lock().await {
+            Some(applier) => return applier.checkpoint(),
+            None => self.if_awake(),
+        };
+        let Some(raft) = raft else { return };
+        let checkpoint = raft.with_state_machine(|applier: &mut Applier| {
+            applier.checkpoint();
+            Box::pin(std::future::ready(()))
+        });
+        // A stopped core has nothing left to describe: its log is recovered at the next start.
+        drop(Runtime::scope(self.parts.seed, checkpoint).await);
+    }
+
+    /// Shuts the core down for good.
+    pub(super) async fn stop(&self) {
+        let mut parked = self.parked.lock().await;
+        *parked = None;
+        self.is_resting.store(false, Ordering::Relaxed);
+        match self.if_awake() {
+            Some(raft) => drop(Runtime::scope(self.parts.seed, raft.shutdown()).await),
+            None => self.end_at_rest(),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Translates between openraft's entries and the log's.
+
+use std::io;
+
+use openraft::EntryPayload;
+use openraft::entry::RaftPayload;
+
+use super::types::{Command, Placed, RaftEntry, decode_membership, encode_membership, log_id, raft_log_id};
+use crate::ids::{LogId, Offset, ReplicaId};
+use crate::log::entry::{Body, EntrySummary, NewEntry, RaftEntryKind, StoredEntry};
+use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
+
+pub(super) fn header(batch: &[u8]) -> io::Result<BatchHeader> {
+    BatchHeader::parse(batch).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+/// Checks that a batch has the offset here that its leader gave it: equal index means equal offset on every replica.
+pub(super) fn check_offset(entry: &RaftEntry, next_offset: Offset) -> io::Result<()> {
+    let EntryPayload::Normal(Command::Replicated(batch)) = &entry.payload else { return Ok(()) };
+    let header = header(batch)?;
+    let term = **entry.log_id.committed_leader_id();
+    if header.base_offset != next_offset.0 || u64::try_from(header.leader_epoch) != Ok(term) {
+        let text = format!(
+            "entry {} comes from its leader with offset {} and epoch {}, and would have offset {next_offset} here",
+            log_id(&entry.log_id),
+            header.base_offset,
+            header.leader_epoch,
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    Ok(())
+}
+
+/// Returns the entry as it is stored at `next_offset`.
+pub(super) fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<NewEntry> {
+    let id = log_id(&entry.log_id);
+    let body = match entry.payload {
+        EntryPayload::Blank => raft_body(RaftEntryKind::Blank, bytes::Bytes::new()),
+        EntryPayload::Membership(membership) => raft_body(RaftEntryKind::Membership, encode_membership(&membership)),
+        EntryPayload::Normal(Command::Records(batch) | Command::Replicated(batch)) => Body::Records(batch),
+        EntryPayload::Normal(Command::Machine(command)) => raft_body(RaftEntryKind::Command, command),
+        EntryPayload::Normal(Command::Conditional(index, base_offset, placed)) => match placed {
+            _ if (index, base_offset) != (id.index, next_offset) => {
+                raft_body(RaftEntryKind::Blank, bytes::Bytes::new())
+            }
+            Placed::Records(batch) => Body::Records(batch),
+            Placed::Machine(command) => raft_body(RaftEntryKind::Command, command),
+        },
+        EntryPayload::Normal(Command::Stored(_)) => {
+            return Err(io::Error::other("an entry read for applying is never appended"));
+        }
+    };
+    Ok(NewEntry { id, body })
+}
+
+pub(super) fn body_bytes(body: &Body) -> u64 {
+    let bytes = match body {
+        Body::Records(batch) => batch.len(),
+        Body::Raft { body, .. } => HEADER_BYTES + body.len(),
+    };
+    u64::try_from(bytes).expect("a length fits")
+}
+
+fn raft_body(kind: RaftEntryKind, body: bytes::Bytes) -> Body {
+    Body::Raft { kind, body }
+}
+
+pub(super) fn entry(id: LogId, payload: EntryPayload<Command, ReplicaId, ()>) -> RaftEntry {
+    RaftEntry { log_id: raft_log_id(id), payload }
+}
+
+/// Returns an entry as the applier sees it: the header, and the body of Raft's own entries.
+pub(super) fn summary_entry(summary: EntrySummary) -> io::Result<RaftEntry> {
+    let id = summary.id;
+    let payload = match &summary.raft_body {
+        Some((RaftEntryKind::Blank, _)) => EntryPayload::blank(),
+        Some((RaftEntryKind::Membership, body)) => EntryPayload::Membership(decode_membership(body)?),
+        Some((RaftEntryKind::Command | RaftEntryKind::Lost, _)) | None => {
+            EntryPayload::Normal(Command::Stored(Box::new(summary)))
+        }
+    };
+    Ok(entry(id, payload))
+}
+
+pub(super) fn is_lost(stored: &StoredEntry) -> bool {
+    matches!(stored.body, Body::Raft { kind: RaftEntryKind::Lost, .. })
+}
+
+pub(super) fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
+    let payload = match stored.body {
+        Body::Records(batch) => EntryPayload::Normal(Command::Records(batch)),
+        Body::Raft { kind: RaftEntryKind::Blank, .. } => EntryPayload::blank(),
+        Body::Raft { kind: RaftEntryKind::Membership, body } => EntryPayload::Membership(decode_membership(&body)?),
+        Body::Raft { kind: RaftEntryKind::Command, body } => EntryPayload::Normal(Command::Machine(body)),
+        Body::Raft { kind: RaftEntryKind::Lost, .. } => {
+            return Err(io::Error::other(format!("entry {} was lost: nobody knows what to send", stored.id)));
+        }
+    };
+    Ok(entry(stored.id, payload))
+}

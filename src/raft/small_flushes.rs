@@ -1,0 +1,171 @@
+//! Group commit across logs: the small flushes of all logs that wait share one frame of the write-ahead log.
+//!
+//! One job writes frames, one after the other. What arrives meanwhile goes with the next, without a timer.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::time::Instant;
+
+use super::blocking::on_disk;
+use crate::ids::PartitionId;
+use crate::log::FlushPlan;
+use crate::log::disk::{Disk, Lane};
+use crate::log::wal::Wal;
+use crate::metrics::Metrics;
+use crate::sync::Mutex;
+
+/// A frame takes no more logs when it has so many bytes: the first of them wait for all.
+const FRAME_BYTES: u64 = 1 << 20;
+/// Frames that one job writes before it goes to the back of the disk's queue.
+const FRAMES_PER_JOB: u32 = 64;
+
+/// A flush that has begun.
+pub(super) struct Flush<T> {
+    pub(super) plan: FlushPlan,
+    pub(super) bytes: u64,
+    /// The appends that wait for it.
+    pub(super) waiting: T,
+}
+
+/// A log that is due to be flushed.
+pub(super) trait DirtyLog: Send + Sync + 'static {
+    type Waiting;
+
+    /// Begins a flush, if there is anything to sync.
+    fn begin(self: &Arc<Self>) -> Option<Flush<Self::Waiting>>;
+    /// Has another job sync the log's own files, and end the flush.
+    fn sync_alone(self: Arc<Self>, flush: Flush<Self::Waiting>);
+    /// Ends a flush that the write-ahead log has taken.
+    fn written(self: Arc<Self>, flush: Flush<Self::Waiting>, outcome: io::Result<()>);
+}
+
+/// The logs that wait for the write-ahead log.
+pub(super) struct SmallFlushes<L> {
+    wal: Wal,
+    disk: Arc<dyn Disk>,
+    metrics: Arc<Metrics>,
+    /// Ends the process, with a reason.
+    die: Box<dyn Fn(String) + Send + Sync>,
+    queue: Mutex<Queue<L>>,
+    /// Whether a frame was written since the last [`SmallFlushes::tidy`].
+    is_busy: AtomicBool,
+    is_tidying: AtomicBool,
+}
+
+struct Queue<L> {
+    logs: VecDeque<Arc<L>>,
+    /// Set while the job is queued or running.
+    running: bool,
+}
+
+impl<L: DirtyLog> SmallFlushes<L> {
+    pub(super) fn new(
+        wal: Wal,
+        disk: Arc<dyn Disk>,
+        metrics: Arc<Metrics>,
+        die: Box<dyn Fn(String) + Send + Sync>,
+    ) -> Arc<Self> {
+        let queue = Mutex::new(Queue { logs: VecDeque::new(), running: false });
+        Arc::new(Self { wal, disk, metrics, die, queue, is_busy: false.into(), is_tidying: false.into() })
+    }
+
+    /// Queues a log for the next frame.
+    pub(super) fn push(self: &Arc<Self>, log: Arc<L>) {
+        let mut queue = self.queue.lock();
+        queue.logs.push_back(log);
+        if !std::mem::replace(&mut queue.running, true) {
+            drop(queue);
+            self.offload(Self::run);
+        }
+    }
+
+    fn offload(self: &Arc<Self>, job: impl FnOnce(&Arc<Self>) + Send + 'static) {
+        let this = Arc::clone(self);
+        self.disk.offload(Lane::Flush, Box::new(move || job(&this)));
+    }
+
+    fn run(self: &Arc<Self>) {
+        for _ in 0..FRAMES_PER_JOB {
+            self.write_frame();
+            if self.wal.take_full() {
+                self.offload(|this| drop(this.or_die(Wal::recycle)));
+            }
+            let mut queue = self.queue.lock();
+            if queue.logs.is_empty() {
+                queue.running = false;
+                return;
+            }
+        }
+        self.offload(Self::run);
+    }
+
+    fn write_frame(&self) {
+        let (mut flushes, mut bytes) = (Vec::new(), 0);
+        while bytes < FRAME_BYTES {
+            let Some(log) = self.queue.lock().logs.pop_front() else { break };
+            match log.begin() {
+                Some(flush) if flush.plan.is_small() => {
+                    bytes += flush.bytes;
+                    flushes.push((log, flush));
+                }
+                Some(flush) => log.sync_alone(flush),
+                None => {}
+            }
+        }
+        if flushes.is_empty() {
+            return;
+        }
+        let began = Instant::now();
+        let mut plans: Vec<_> = flushes.iter_mut().map(|(_, flush)| &mut flush.plan).collect();
+        let written = self.or_die(|wal| wal.write(&mut plans));
+        if let Ok(true) = written {
+            self.is_busy.store(true, Ordering::Relaxed);
+            self.metrics.flushed_to_wal(began.elapsed(), bytes);
+        }
+        for (log, flush) in flushes {
+            match &written {
+                Ok(true) => log.written(flush, Ok(())),
+                Ok(false) => log.sync_alone(flush),
+                Err(error) => log.written(flush, Err(io::Error::other(error.to_string()))),
+            }
+        }
+    }
+
+    fn or_die<T>(&self, work: impl FnOnce(&Wal) -> io::Result<T>) -> io::Result<T> {
+        work(&self.wal).inspect_err(|error| (self.die)(format!("the write-ahead log: {error}")))
+    }
+
+    /// Lets go of removed segments, and drains the write-ahead log if nothing was written since the last call.
+    pub(super) fn tidy(self: &Arc<Self>) {
+        let is_busy = self.is_busy.swap(false, Ordering::Relaxed);
+        if self.wal.is_empty() || self.is_tidying.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        self.offload(move |this| {
+            this.wal.forget_removed();
+            if !is_busy {
+                drop(this.or_die(Wal::drain));
+            }
+            this.is_tidying.store(false, Ordering::Relaxed);
+        });
+    }
+
+    /// Waits until the write-ahead log has no records of a partition whose flushes have ended.
+    pub(super) async fn forget(self: &Arc<Self>, partition: PartitionId) -> io::Result<()> {
+        if !self.wal.has_records_of(partition) {
+            return Ok(());
+        }
+        let this = Arc::clone(self);
+        // One drain does for all partitions of a topic that is deleted.
+        let drain = move || if this.wal.has_records_of(partition) { this.or_die(Wal::drain) } else { Ok(()) };
+        on_disk(&self.disk, Lane::Background, drain).await.map_err(io::Error::other)?
+    }
+
+    /// See [`Wal::close`].
+    pub(super) fn close(&self) -> io::Result<()> {
+        self.or_die(Wal::close)
+    }
+}
