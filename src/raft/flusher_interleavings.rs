@@ -107,3 +107,86 @@ fn interleaved_truncations_acknowledge_nothing_of_what_came_after() {
     };
     explore(run);
 }
+
+/// Opens one of the logs that share a write-ahead log.
+fn open_log(disk: &MemDisk, journal: &Arc<Journal>, partition: i32) -> Arc<Log> {
+    let id = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(partition) };
+    let (disk, how) = (Arc::new(disk.clone()), OpenAfter { clean: false });
+    let (log, recovered) = Log::open(disk, Arc::clone(journal), id, LogConfig::default(), how).expect("the log opens");
+    assert!(!recovered.forgotten && recovered.damage.is_empty(), "{recovered:?}");
+    Arc::new(log)
+}
+
+/// Appends entries, and waits for the outcome of the last. `acked` counts the log's acknowledgements.
+fn append_in_order(appender: &Appender, indexes: std::ops::Range<u64>, acked: &Arc<AtomicU64>) {
+    let mut last = None;
+    for index in indexes {
+        let id = LogId { term: Term(1), index: RaftIndex(index) };
+        let body = Body::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
+        appender.log.append(&[NewEntry { id, body }]).expect("the disk works");
+        let (acked, (tell, told)) = (Arc::clone(acked), oneshot::channel::<()>());
+        let done = move |outcome: io::Result<()>| {
+            match outcome {
+                Ok(()) => assert_eq!(acked.fetch_add(1, Ordering::SeqCst), index, "acknowledgements are in order"),
+                Err(error) => assert!(is_ended(&error), "{error}"),
+            }
+            drop(tell);
+        };
+        // One append counts as large, so that the log changes between the two ways.
+        let bytes = if index == 3 { SMALL_FLUSH_BYTES + 1 } else { 61 };
+        appender.flusher.appended(id.index, (1, bytes), false, Box::new(done));
+        last = Some(told);
+    }
+    drop(last.map(shuttle::future::block_on));
+}
+
+/// Two logs write through files of one frame each, while the WAL is drained and one log ends. Then the power is cut.
+fn two_logs_through_the_wal() {
+    let disk = MemDisk::with_defer(Arc::new(|_, job| drop(thread::spawn(job))));
+    let (shared, watched): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), disk.clone());
+    let journal = Journal::create(Arc::clone(&shared)).expect("a new disk");
+    let fatal: FatalHook = Arc::new(move |fatal| assert!(watched.is_cut(), "{}", fatal.reason));
+    let flusher = Flusher::new(Arc::clone(&shared), Arc::new(Metrics::new(&[], &[])), fatal);
+    flusher.use_wal(Wal::open(shared, 12 << 10, 1, Flaws::NONE).expect("a new disk"));
+    let [(staying, stayed), (ending, ended)] = [0, 1].map(|partition| {
+        let (log, acked) = (open_log(&disk, &journal, partition), Arc::new(AtomicU64::new(0)));
+        let flusher = LogFlusher::new(Arc::clone(&flusher), Arc::clone(&log), false, Flaws::NONE);
+        let appender = Appender { log, flusher };
+        append_in_order(&appender, 0..1, &acked);
+        (appender, acked)
+    });
+    let acked = Arc::clone(&stayed);
+    let first = thread::spawn(move || {
+        for indexes in [1..2, 2..5, 5..6] {
+            append_in_order(&staying, indexes, &acked);
+        }
+    });
+    append_in_order(&ending, 1..2, &ended);
+    let (id, acked) = (ending.log.id(), Arc::clone(&ended));
+    let second = thread::spawn(move || append_in_order(&ending, 2..3, &acked));
+    flusher.tidy_wal();
+    thread::yield_now();
+    flusher.tidy_wal();
+    shuttle::future::block_on(flusher.end(id));
+    for writer in [first, second] {
+        writer.join().expect("it does not panic");
+    }
+    assert_eq!(stayed.load(Ordering::SeqCst), 6);
+
+    disk.set_merciless(true);
+    let disk = disk.after_power_cut();
+    let journal = Journal::open(Arc::new(disk.clone())).expect("a whole journal");
+    let held = |partition| open_log(&disk, &journal, partition).state().last.map_or(0, |last| last.index.0 + 1);
+    assert!(held(1) >= ended.load(Ordering::SeqCst), "a log that has ended needs no replay");
+    let replayed = crate::log::wal::replay(&disk, &journal, Flaws::NONE).expect("the disk works");
+    assert!(replayed.damage.is_empty(), "{replayed:?}");
+    assert_eq!(held(0), 6, "acked-is-flushed");
+}
+
+#[test]
+fn interleaved_logs_that_share_the_wal_are_acknowledged_in_order_and_durable() {
+    // Fewer than `explore` makes: each ends with a recovery.
+    const RUNS: usize = 150;
+    shuttle::check_random(two_logs_through_the_wal, RUNS);
+    shuttle::check_pct(two_logs_through_the_wal, RUNS, 3);
+}

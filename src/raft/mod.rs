@@ -40,6 +40,8 @@ pub use types::{Applied, Command};
 mod cluster_kit;
 #[cfg(test)]
 mod cluster_tests;
+#[cfg(test)]
+mod rest_tests;
 
 #[cfg(test)]
 mod tests;

@@ -6,9 +6,15 @@
 //! - All records of a partition are of its log's last opening. Nothing opens a log before [`replay`] has run.
 //! - After a failed write or sync nothing is written any more.
 
+#[cfg(test)]
+mod crash_tests;
 mod file;
 mod frame;
 mod recovery;
+#[cfg(test)]
+mod test_kit;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 pub use file::FILES;

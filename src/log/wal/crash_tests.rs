@@ -1,0 +1,153 @@
+//! One run of three logs through the WAL, ended at each of its operations, and compared with the model after a restart.
+//!
+//! `OTTLA_WAL_SEEDS` sets how often each is tried, with other sectors and names that survive.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::test_kit::Step::{Append, BeginFlush, Drain, EndFlush, Mark, Recycle, Remake, Roll, Truncate, Write};
+use super::test_kit::{ALL, Model, Outcome, Process, Step};
+use crate::flaws::{Flaw, Flaws};
+use crate::log::disk::Disk;
+use crate::log::disk::mem_disk::MemDisk;
+
+const LARGE_BYTES: usize = 33 << 10;
+
+const RUN: [&[Step]; 6] = [
+    // New files are synced themselves, and so is a small append behind a large one. The first file fills up.
+    &[Write(ALL), Write(ALL), Write(&[1]), Append(0, LARGE_BYTES), Write(&[0, 1]), Write(ALL), Mark],
+    // The second file, and a roll of a segment that only the WAL has synced.
+    &[Write(&[2]), Recycle, Write(&[0, 2]), Roll(0), Write(&[0]), Write(&[0, 2])],
+    // A truncation of durable entries and of a flush that is under way. The first file is used again.
+    &[Append(2, 600), BeginFlush, Truncate(2, 2), EndFlush, Append(2, 3000), Write(&[2]), Write(ALL)],
+    // A frame of two blocks. Then neither file has room.
+    &[Append(0, 5000), Write(&[1]), Write(&[1]), Write(&[0, 1]), Recycle],
+    // A segment goes whose records are in the WAL. A new log covers the places of the old one's records.
+    &[Truncate(2, 3), Write(&[1, 2]), Remake(1), Append(1, 3000), Write(&[1]), Write(&[1, 2])],
+    &[Drain, Write(&[0, 1])],
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    PowerCut,
+    Kill,
+    FailedSync,
+}
+
+/// Returns a flag that says, once a sync has failed, whether that was a directory's.
+fn watch_syncs(disk: &MemDisk) -> Arc<AtomicBool> {
+    let is_of_directory = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&is_of_directory);
+    disk.skip_syncs(move |disk, path| {
+        if disk.counters().failed_syncs == 0 {
+            flag.store(disk.list(path).is_ok(), Ordering::Relaxed);
+        }
+        false
+    });
+    is_of_directory
+}
+
+impl Fault {
+    /// Plans the fault for so many operations, or syncs, from now.
+    fn arm(self, disk: &MemDisk, after: u64) {
+        match self {
+            Self::PowerCut => disk.cut_power_at(disk.ops() + after),
+            Self::Kill => disk.kill_at(disk.ops() + after),
+            Self::FailedSync => disk.fail_sync_at(disk.counters().syncs + after),
+        }
+    }
+
+    /// Has the fault strike `work`, restarts and checks. Returns `false` if the work had ended before the fault.
+    fn check(
+        self,
+        disk: &MemDisk,
+        at: u64,
+        model: &mut Model,
+        work: impl FnOnce(&mut Model) -> Outcome,
+    ) -> Outcome<bool> {
+        let is_of_directory = matches!(self, Self::FailedSync).then(|| watch_syncs(disk));
+        self.arm(disk, at);
+        let work = work(model);
+        if !disk.is_cut() && disk.counters().failed_syncs == 0 {
+            return work.map(|()| false);
+        }
+        let next = match self {
+            Self::PowerCut => disk.after_power_cut(),
+            // No later sync makes that directory's names durable, so no power cut follows.
+            Self::FailedSync if is_of_directory.is_some_and(|it| it.load(Ordering::Relaxed)) => disk.crash_process(),
+            Self::Kill | Self::FailedSync => {
+                // The page cache hides what this start fails to make durable.
+                let mut process = Process::recover(&disk.crash_process(), model)?;
+                process.run(&[Write(&[1])], model)?;
+                process.lose_unsynced()
+            }
+        };
+        Process::recover(&next, model).map(|_| true)
+    }
+
+    /// Calls `attempt` with 0, 1, 2 and so on, and a seed, as long as the fault strikes.
+    fn sweep(self, attempt: impl Fn(u64, u64) -> Outcome<bool>) -> Outcome {
+        for seed in 0..std::env::var("OTTLA_WAL_SEEDS").map_or(Ok(1_u64), |seeds| seeds.parse())? {
+            let mut at = 0;
+            while attempt(at, (seed << 32) + at).map_err(|error| format!("{self:?} at {at}, seed {seed}: {error}"))? {
+                at += 1;
+            }
+            assert!(at > 10, "{self:?} did not strike at {at}");
+        }
+        Ok(())
+    }
+
+    fn throughout_the_run(self, flaws: Flaws) -> Outcome {
+        self.sweep(|at, seed| {
+            let (mut process, mut model) = Process::first(seed, flaws)?;
+            self.check(&process.disk.clone(), at, &mut model, |model| process.run(&RUN.concat(), model))
+        })
+    }
+}
+
+#[test]
+fn the_run_goes_through_the_wal_and_past_it() -> Outcome {
+    let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
+    process.run(&RUN.concat(), &mut model)?;
+    assert_eq!(process.frames, (14, 1));
+    assert!(Process::recover(&process.lose_unsynced(), &mut model)?.replayed.bytes > 0);
+    Ok(())
+}
+
+#[test]
+fn a_power_cut_at_any_operation_loses_nothing_acknowledged() -> Outcome {
+    Fault::PowerCut.throughout_the_run(Flaws::NONE)
+}
+
+#[test]
+fn a_kill_at_any_operation_loses_nothing_acknowledged() -> Outcome {
+    Fault::Kill.throughout_the_run(Flaws::NONE)
+}
+
+#[test]
+fn a_failure_of_any_sync_loses_nothing_acknowledged() -> Outcome {
+    Fault::FailedSync.throughout_the_run(Flaws::NONE)
+}
+
+#[test]
+fn a_replay_that_ends_at_any_operation_is_repeated() -> Outcome {
+    let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
+    process.run(&RUN[..3].concat(), &mut model)?;
+    for fault in [Fault::PowerCut, Fault::Kill, Fault::FailedSync] {
+        fault.sweep(|at, seed| {
+            let (disk, mut model) = (process.lose_unsynced().seeded(seed), model.clone());
+            fault.check(&disk, at, &mut model, |model| Process::start(&disk, model).map(drop))
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    for flaw in [Flaw::WalStaleFrameTaken, Flaw::WalReusedEarly, Flaw::WalOvertakes, Flaw::WalOverTruncation] {
+        let Err(why) = Fault::PowerCut.throughout_the_run(Flaws::plant(flaw)) else {
+            panic!("{flaw:?} was not caught")
+        };
+        println!("{flaw:?}: {why}");
+    }
+}

@@ -1,0 +1,201 @@
+//! The WAL's format and size, damage in it, and a full disk.
+
+use std::io::{ErrorKind, IoSlice};
+use std::sync::Arc;
+
+use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES};
+use super::test_kit::Step::{Append, Drain, Recycle, Roll, Truncate, Write};
+use super::test_kit::{ALL, Model, Outcome, Process, TINY_FILE_BYTES, contents, count, partition};
+use super::{FILES, Wal};
+use crate::flaws::Flaws;
+use crate::log::disk::mem_disk::MemDisk;
+use crate::log::disk::{Disk, Open};
+use crate::log::test_kit::{assert_golden, batch, stamped};
+
+/// Logs whose files are synced, so that their next flushes are small.
+fn begun() -> Outcome<(Process, Model)> {
+    let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
+    process.run(&[Write(ALL)], &mut model)?;
+    Ok((process, model))
+}
+
+/// The length of a block without the zeros at its end.
+fn used(block: &[u8]) -> usize {
+    block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+}
+
+fn fill(disk: &MemDisk) -> Outcome {
+    let space = disk.space()?;
+    disk.set_capacity(Some(space.total_bytes - space.free_bytes));
+    Ok(())
+}
+
+#[test]
+fn the_format_is_the_golden_one() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    // So that no field of a place is zero.
+    process.run(&[Append(2, 1), Truncate(2, 1), Write(&[2])], &mut model)?;
+    process.run(&[Append(1, 3), Append(2, 4), Write(&[]), Append(2, 5), Append(2, 6), Write(&[])], &mut model)?;
+    assert_golden("wal", &contents(&process.disk, FILES[0])?);
+    Ok(())
+}
+
+#[test]
+fn small_writes_to_several_logs_take_one_sync() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    let before = process.disk.counters().syncs;
+    process.run(&[Write(ALL)], &mut model)?;
+    assert_eq!(process.disk.counters().syncs, before + 1);
+    assert!(model.logs.iter().all(|log| log.acked == 2));
+    Process::recover(&process.lose_unsynced(), &mut model).map(drop)
+}
+
+#[test]
+fn a_wal_that_is_not_recycled_refuses_frames_and_does_not_grow() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Append(0, 20 << 10), Write(&[])], &mut model)?;
+    assert_eq!(process.frames, (0, 1), "a frame that is larger than a file");
+    process.run(&[Write(ALL); 12], &mut model)?;
+    assert_eq!(process.frames, (8, 5));
+    assert!(process.wal.take_full());
+    assert!(!process.wal.take_full());
+    process.run(&[Recycle, Write(ALL)], &mut model)?;
+    assert_eq!(process.frames, (9, 5));
+    for name in FILES {
+        assert_eq!(contents(&process.disk, name)?.len() as u64, TINY_FILE_BYTES);
+    }
+    Process::recover(&process.lose_unsynced(), &mut model).map(drop)
+}
+
+#[test]
+fn a_closed_wal_is_empty_and_stays_so() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(&[0, 1]); 5], &mut model)?;
+    assert!(process.wal.has_records_of(partition(1)) && !process.wal.has_records_of(partition(2)));
+    process.wal.close()?;
+    process.run(&[Write(&[0])], &mut model)?;
+    assert!(process.wal.is_empty());
+    assert_eq!(Process::recover(&process.lose_unsynced(), &mut model)?.replayed.bytes, 0);
+    Ok(())
+}
+
+#[test]
+fn on_a_full_disk_the_wal_uses_only_the_blocks_that_it_has() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    fill(&process.disk)?;
+    process.run(&[Write(ALL)], &mut model)?;
+    assert_eq!(process.frames, (0, 1));
+    process.disk.set_capacity(None);
+    process.run(&[Write(ALL)], &mut model)?;
+    fill(&process.disk)?;
+    process.run(&[Write(ALL); 4], &mut model)?;
+    assert_eq!(process.frames, (4, 2), "the second file has no blocks");
+    let disk = process.lose_unsynced();
+    fill(&disk)?;
+    Process::recover(&disk, &mut model).map(drop)
+}
+
+#[test]
+fn a_wal_that_has_no_room_to_open_says_so() {
+    for blocks in 0..4 {
+        let disk = MemDisk::inline();
+        disk.set_capacity(Some(blocks * BLOCK_BYTES as u64));
+        let open = || Wal::open(Arc::new(disk.clone()), TINY_FILE_BYTES, 1, Flaws::NONE);
+        assert_eq!(open().err().map(|error| error.kind()), Some(ErrorKind::StorageFull));
+        disk.set_capacity(None);
+        open().expect("there is room now");
+    }
+}
+
+#[test]
+fn no_frame_is_whole_with_any_bit_flipped() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(&[0]), Append(1, 9), Append(2, 9), Write(&[])], &mut model)?;
+    let file = contents(&process.disk, FILES[0])?;
+    let frame = &file[HEADERS_BYTES + BLOCK_BYTES..][..BLOCK_BYTES];
+    let is_whole = |bytes: Vec<u8>| Frame::decode(&bytes.into(), |_| true).is_ok_and(|frame| frame.is_whole());
+    assert!(is_whole(frame.to_vec()));
+    for bit in 0..used(frame) * 8 {
+        let mut flipped = frame.to_vec();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        assert!(!is_whole(flipped), "bit {bit}");
+    }
+    Ok(())
+}
+
+/// Starts, and returns whether a log says that it lacks entries. All others must be whole.
+fn shows_loss(disk: &MemDisk, model: &mut Model) -> Outcome<bool> {
+    // A start that ends at once must leave what it has found for the next.
+    let first = Process::start(disk, model)?;
+    let process = Process::start(&first.lose_unsynced(), model)?;
+    let mut shows = false;
+    for ((log, recovered), expected) in process.logs.iter().zip(&process.recovered).zip(&mut model.logs) {
+        if recovered.forgotten || (!recovered.damage.is_empty() && count(log.state().last) == expected.acked) {
+            assert!(!first.replayed.damage.is_empty(), "the operator is told why");
+            shows = true;
+        } else {
+            expected.check(log)?;
+        }
+    }
+    Ok(shows)
+}
+
+#[test]
+fn a_flipped_bit_before_the_last_frame_cuts_nothing_silently() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    // Log 2 ends in the middle of the first file, with an empty segment, and log 1 at that file's end.
+    let steps = [Write(ALL), Write(&[2]), Roll(2), Write(&[0]), Write(&[0, 1]), Write(&[0]), Write(&[0])];
+    process.run(&steps, &mut model)?;
+    for (name, blocks) in [(FILES[0], 6), (FILES[1], 3)] {
+        let file = contents(&process.lose_unsynced(), name)?;
+        for (number, block) in file.chunks(BLOCK_BYTES).take(blocks).enumerate() {
+            let (start, used) = (number * BLOCK_BYTES, used(block));
+            // A stride that meets each place and each record: every bit of those is under one CRC.
+            for at in [0, 4, 8, 15, BLOCK_BYTES - 1].into_iter().chain((16..used).step_by(61)) {
+                let (disk, pos) = (process.lose_unsynced(), start + at);
+                disk.flip_bit(name, pos as u64, u32::try_from(at % 8)?)?;
+                let shows =
+                    shows_loss(&disk, &mut model.clone()).map_err(|why| format!("{name}, byte {pos}: {why}"))?;
+                assert_eq!(shows, start >= HEADERS_BYTES && at < used, "{name}, byte {pos}");
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_damaged_frame_is_harmless_if_the_segments_have_its_records() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(ALL), Write(&[0])], &mut model)?;
+    let disk = process.disk.crash_process();
+    disk.flip_bit(FILES[0], HEADERS_BYTES as u64, 0)?;
+    assert!(!shows_loss(&disk, &mut model)?);
+    Ok(())
+}
+
+#[test]
+fn a_missing_file_is_reported_and_the_other_is_replayed() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(ALL), Drain, Write(ALL)], &mut model)?;
+    let disk = process.lose_unsynced();
+    disk.remove_file(FILES[0])?;
+    let process = Process::start(&disk, &mut model)?;
+    assert_eq!(process.replayed.damage, ["wal.0 is missing, or has no header"]);
+    process.logs.iter().zip(&mut model.logs).try_for_each(|(log, expected)| expected.check(log))
+}
+
+#[test]
+fn a_replay_creates_no_file_and_overwrites_no_other_entry() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(ALL)], &mut model)?;
+    let [gone, other] = [0, 1].map(|log| process.logs[log].active().expect("it has entries").path());
+    let disk = process.lose_unsynced();
+    disk.remove_file(&gone)?;
+    let file = disk.open(&other, Open::Existing)?;
+    file.write_at(file.len()?, &[IoSlice::new(&stamped(&batch(99, 1, 50), 1, 1))])?;
+    let before = contents(&disk, &other)?;
+    assert_eq!(Process::start(&disk, &mut model)?.replayed.damage.len(), 1);
+    assert_eq!(contents(&disk, &other)?, before);
+    assert!(disk.open(&gone, Open::ReadOnly).is_err());
+    Ok(())
+}

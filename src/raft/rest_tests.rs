@@ -1,0 +1,147 @@
+//! Groups that rest and wake: no change of leadership, and no read.
+
+use std::time::Duration;
+
+use super::cluster_kit::{Cluster, ID};
+use super::group::ProposeError;
+use crate::ids::{Offset, Term};
+use crate::log::directory;
+use crate::log::disk::Disk;
+
+/// Longer than openraft's lease.
+async fn idle() {
+    tokio::time::sleep(Duration::from_millis(1200)).await;
+}
+
+async fn produce(cluster: &Cluster, broker: i32, term: Term, records: std::ops::Range<i64>) {
+    for offset in records {
+        let proposed = cluster.propose(broker, term, "a record").await.expect("it leads");
+        assert_eq!(proposed.applied.base_offset, Offset(offset));
+    }
+}
+
+/// A group that broker 1 leads.
+async fn written(brokers: i32, records: i64) -> (Cluster, Term) {
+    let cluster = Cluster::start(brokers, brokers).await;
+    if brokers == 1 {
+        cluster.group(1).elect().await;
+    }
+    let term = cluster.elect(1).await;
+    produce(&cluster, 1, term, 0..records).await;
+    idle().await;
+    (cluster, term)
+}
+
+async fn try_rest(cluster: &Cluster, broker: i32) -> bool {
+    let group = cluster.group(broker);
+    let _ = group.take_used();
+    group.rest().await
+}
+
+/// Has all replicas rest, the leader first.
+async fn rest_all(cluster: &Cluster) {
+    for broker in cluster.nodes.keys() {
+        assert!(try_rest(cluster, *broker).await, "broker {broker} rests");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_wakes_on_a_cold_log_in_its_term_and_neither_reads_nor_appends() {
+    // With followers, more entries than one request takes.
+    for (brokers, records) in [(1, 100), (3, 1100)] {
+        let (cluster, term) = written(brokers, 0).await;
+        let proposed = futures::future::join_all((0..records).map(|_| cluster.propose(1, term, "a record"))).await;
+        assert!(proposed.iter().all(Result::is_ok));
+        idle().await;
+        rest_all(&cluster).await;
+        let (leader, disk, dir) = (cluster.group(1), &cluster.nodes[&1].disk, directory(ID));
+        for file in disk.list(&dir).expect("the disk works") {
+            disk.set_cold(&format!("{dir}/{}", file.name)).expect("it was listed");
+        }
+        let read = || cluster.nodes.values().map(|node| node.disk.counters().bytes_read).collect::<Vec<_>>();
+        let before = (read(), leader.log().state(), leader.members(), disk.ops());
+        idle().await;
+        assert!(cluster.nodes.keys().all(|broker| cluster.group(*broker).is_resting()));
+        assert_eq!(cluster.serving(), [(1, term)], "it serves at rest");
+
+        leader.heartbeat().await;
+        assert!(!leader.is_resting());
+        idle().await;
+        assert_eq!((read(), leader.log().state(), leader.members(), disk.ops()), before);
+
+        rest_all(&cluster).await;
+        produce(&cluster, 1, term, records..records + 1).await;
+        idle().await;
+        assert_eq!((read(), cluster.serving()), (before.0, vec![(1, term)]));
+        for broker in 1..=brokers {
+            let last = cluster.group(broker).log().state().last;
+            assert_eq!(last.map(|id| id.index), before.1.last.map(|id| id.index.next()));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_leader_that_rests_and_wakes_does_not_lead() {
+    let (mut cluster, term) = written(3, 3).await;
+    for broker in [2, 3, 1] {
+        cluster.kill(broker).await;
+    }
+    cluster.boot(1).await;
+    // Its stored vote still says that it leads. It is not asked to stand.
+    cluster.shut(1);
+    let (group, before) = (cluster.group(1), cluster.entries(1));
+    for _ in 0..2 {
+        idle().await;
+        assert!(try_rest(&cluster, 1).await);
+        assert_eq!((group.term(), group.member().standing().elected), (None, false));
+        assert_eq!(cluster.propose(1, term, "in the old term").await, Err(ProposeError::NotLeader));
+        assert_eq!((group.term(), group.is_resting()), (None, false));
+    }
+    assert_eq!(cluster.entries(1), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_stopped_at_rest_stays_stopped() {
+    let (cluster, term) = written(1, 3).await;
+    rest_all(&cluster).await;
+    let (group, before) = (cluster.group(1), cluster.entries(1));
+    group.stop().await;
+    group.elect().await;
+    assert_eq!(cluster.propose(1, term, "too late").await, Err(ProposeError::Stopped));
+    assert!(!try_rest(&cluster, 1).await);
+    assert_eq!((group.is_alive(), group.is_resting(), group.term()), (false, false, None));
+    assert_eq!(cluster.entries(1), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_comes_while_the_core_shuts_down_wakes_it() {
+    let (cluster, term) = written(1, 1).await;
+    let (rested, ()) = futures::future::join(try_rest(&cluster, 1), produce(&cluster, 1, term, 1..2)).await;
+    assert!(rested && !cluster.group(1).is_resting());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_a_follower_that_is_behind_stays_awake() {
+    let (mut cluster, term) = written(3, 1).await;
+    cluster.kill(3).await;
+    produce(&cluster, 1, term, 1..2).await;
+    idle().await;
+    assert!(!try_rest(&cluster, 1).await);
+    assert!(!try_rest(&cluster, 2).await, "its leader has a session with it");
+}
+
+#[tokio::test(start_paused = true)]
+async fn resting_followers_replace_a_leader_that_is_cut_off_and_it_commits_nothing() {
+    let (cluster, old) = written(3, 3).await;
+    rest_all(&cluster).await;
+    cluster.cut(1, 2);
+    cluster.cut(1, 3);
+    cluster.until("another leads", |cluster| cluster.leader().is_some_and(|(_, term)| term > old)).await;
+    let (leader, term) = cluster.elected().await;
+    produce(&cluster, leader, term, 3..5).await;
+    assert_eq!(cluster.propose(1, old, "in the old term").await, Err(ProposeError::NotLeader));
+    assert_eq!(cluster.serving(), [(leader, term)]);
+    cluster.heal();
+    cluster.until("the old leader follows", |cluster| cluster.entries(1) == cluster.entries(leader)).await;
+}
