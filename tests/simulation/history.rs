@@ -3,6 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ottla::protocol::batch::crc32c;
+
+/// Adds bytes to a hash, by their CRC: unoptimised, a loop over them would take much of a run's time.
+pub fn hashed(hash: u64, bytes: &[u8]) -> u64 {
+    (hash ^ u64::from(crc32c(&[bytes]))).wrapping_mul(0x0100_0000_01b3)
+}
+
 /// The history, shared by the clients of one run.
 #[derive(Clone, Default)]
 pub struct Shared(Arc<Mutex<History>>);
@@ -44,9 +51,7 @@ impl History {
     /// Adds bytes on the wire to the hash.
     pub fn wire(&mut self, direction: &[u8], bytes: &[u8]) {
         self.wire_events += 1;
-        for byte in direction.iter().chain(bytes) {
-            self.wire_hash = (self.wire_hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
+        self.wire_hash = hashed(hashed(self.wire_hash, direction), bytes);
     }
 
     /// Returns the hash over all bytes on the wire.

@@ -15,14 +15,18 @@ mod panics;
 mod runner;
 mod sim_broker;
 mod transactions;
+mod tuning;
 mod workload;
 
 use std::time::Duration;
 
 use bugs::Bug;
 use history::Shared;
+use ottla::broker::Tuning;
+use ottla::flaws::Flaw;
 use runner::simulate;
 use sim_broker::{FaultAt, SimBroker};
+use tuning::{Activity, LARGE_VALUE_BYTES, tuning};
 use workload::{IdempotentProducer, TOPIC};
 
 /// Simulated time after which a run that has not finished is stuck.
@@ -33,14 +37,33 @@ struct Plan {
     seed: u64,
     batches: usize,
     value_bytes: usize,
+    /// Whether producers have lulls, and most of their batches are small.
+    is_uneven: bool,
+    /// Whether batches arrive one by one, while a slow disk keeps the first of them waiting.
+    trickles: bool,
+    tuning: Tuning,
     /// One for each process of the broker, in order. The last process has none.
     faults: Vec<FaultAt>,
+    /// Whether producers end at the last fault. After a loss they would retry in vain, and nothing would be read.
+    ends_early: bool,
     bug: Option<Bug>,
+    flaw: Option<Flaw>,
 }
 
 impl Plan {
     fn new(seed: u64) -> Self {
-        Self { seed, batches: 45, value_bytes: 14_000, faults: Vec::new(), bug: None }
+        Self {
+            seed,
+            batches: 45,
+            value_bytes: 100_000,
+            is_uneven: true,
+            trickles: false,
+            tuning: tuning::drawn(seed),
+            faults: Vec::new(),
+            ends_early: false,
+            bug: None,
+            flaw: None,
+        }
     }
 }
 
@@ -52,6 +75,7 @@ struct Outcome {
     events: u64,
     resent: u64,
     acked: usize,
+    activity: Activity,
 }
 
 /// Runs a plan to its end and checks what the clients saw.
@@ -64,10 +88,15 @@ fn play(plan: &Plan) -> Outcome {
     if let Some(bug) = plan.bug {
         world.plant(bug);
     }
+    if let Some(flaw) = plan.flaw {
+        world.flaw(flaw);
+    }
+    world.tune(plan.tuning);
+    world.slow_down(plan.trickles.then_some(Duration::from_millis(10)));
     world.plan(&plan.faults);
     let history = Shared::default();
-    let (clients, plan_) = (history.clone(), plan.clone());
-    let ended = simulate(&world, RUN_TIME_MAX, async move { drive(&clients, &plan_).await });
+    let (clients, plan_, broker) = (history.clone(), plan.clone(), world.clone());
+    let ended = simulate(&world, RUN_TIME_MAX, async move { drive(&clients, &plan_, &broker).await });
     let disk = world.disk();
     let history = history.lock();
     let mut violations = history.violations();
@@ -83,22 +112,31 @@ fn play(plan: &Plan) -> Outcome {
         events: ended.disk_ops + history.wire_events,
         resent: history.resent,
         acked: history.acked.len(),
+        activity: world.activity(),
     }
 }
 
-async fn drive(history: &Shared, plan: &Plan) {
+async fn drive(history: &Shared, plan: &Plan, broker: &SimBroker) {
     workload::create_topic(history, TOPIC).await;
     let mut tails = tokio::task::JoinSet::new();
     let mut producers = tokio::task::JoinSet::new();
     for partition in 0..TOPIC.partitions {
         tails.spawn(workload::tail(history.clone(), TOPIC, partition));
         let name = format!("p{partition}");
-        let (batches, value_bytes) = (plan.batches, plan.value_bytes);
-        let producer = IdempotentProducer { name, topic: TOPIC, partition, batches, value_bytes, rest: Duration::ZERO };
+        let Plan { batches, value_bytes, is_uneven, .. } = *plan;
+        let rest = Duration::from_millis(plan.trickles.into());
+        let producer = IdempotentProducer { name, topic: TOPIC, partition, batches, value_bytes, rest, is_uneven };
         producers.spawn(producer.run(history.clone()));
     }
-    while let Some(done) = producers.join_next().await {
-        done.expect("a producer finishes");
+    let struck = async {
+        while broker.struck() < plan.faults.len() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = producers.join_all() => {}
+        () = struck, if plan.ends_early => {}
     }
     tails.shutdown().await;
     assert!(workload::topic_exists(history, TOPIC).await, "metadata-lost: the topic's creation was acknowledged");
@@ -117,6 +155,14 @@ fn check(plan: &Plan) -> Outcome {
         plan.batches *= 2;
     }
     panic!("{plan:?}: a fault was never reached");
+}
+
+/// Checks a plan, and that its seed's tuning had an effect.
+fn check_random(plan: &Plan) {
+    let activity = check(plan).activity;
+    println!("seed {}: {activity:?}", plan.seed);
+    activity.check_wal(plan.seed);
+    activity.check_rests(plan.seed, 1);
 }
 
 /// Returns the seeds of random runs: the first `default` ones, or those in `OTTLA_SIM_SEEDS` (`300`, or `100..300`).
@@ -150,6 +196,7 @@ fn the_same_seed_gives_the_same_bytes_on_wire_and_disk() {
     let plan = Plan {
         batches: 1_100,
         value_bytes: 40,
+        is_uneven: false,
         faults: vec![FaultAt::Power(300), FaultAt::Kill(200), FaultAt::Power(150)],
         ..Plan::new(42)
     };
@@ -160,8 +207,12 @@ fn the_same_seed_gives_the_same_bytes_on_wire_and_disk() {
 
 #[test]
 fn power_cut_at_every_operation_loses_nothing_acknowledged() {
-    let plan = Plan { batches: 180, value_bytes: 4_000, ..Plan::new(7) };
-    let ops = check(&plan).disk_ops;
+    // Each partition rolls once.
+    let plan =
+        Plan { batches: 136, value_bytes: LARGE_VALUE_BYTES, tuning: tuning(96 << 10, Duration::ZERO), ..Plan::new(7) };
+    let Outcome { disk_ops: ops, activity, .. } = check(&plan);
+    println!("{ops} operations, {activity:?}");
+    assert!(activity.frames >= 15 && activity.recycled >= 4 && activity.leaders_woken >= 4, "only {activity:?}");
     assert!(ops >= 300, "only {ops} operations to cut at");
     for op in 0..ops {
         // The fault shifts the run's timing. A late cut may come after the last operation, and strike nothing.
@@ -179,7 +230,7 @@ fn random_power_cuts_and_kills_over_longer_runs_lose_nothing() {
             let op = 20 + draw(&mut state, 120);
             faults.push(if draw(&mut state, 3) == 0 { FaultAt::Kill(op) } else { FaultAt::Power(op) });
         }
-        check(&Plan { batches: 150, faults, ..Plan::new(seed) });
+        check_random(&Plan { batches: 150, faults, ..Plan::new(seed) });
     }
 }
 
@@ -194,7 +245,7 @@ fn a_kill_then_a_restart_then_a_power_cut_loses_nothing() {
             FaultAt::Kill(30 + draw(&mut state, 60)),
             FaultAt::Power(5 + draw(&mut state, 60)),
         ];
-        check(&Plan { batches: 120, faults, ..Plan::new(seed) });
+        check_random(&Plan { batches: 120, faults, ..Plan::new(seed) });
     }
 }
 
@@ -204,7 +255,15 @@ fn seeds_until_caught(bug: Bug, batches: usize, faults: impl Fn(&mut u64) -> Vec
         let mut state = seed + 1;
         // The total number of bytes does not depend on the number of batches: some six segments of each partition.
         let value_bytes = 2_400_000 / batches;
-        let plan = Plan { batches, value_bytes, bug: Some(bug), faults: faults(&mut state), ..Plan::new(seed) };
+        let plan = Plan {
+            batches,
+            value_bytes,
+            is_uneven: false,
+            ends_early: true,
+            bug: Some(bug),
+            faults: faults(&mut state),
+            ..Plan::new(seed)
+        };
         // The broker's own assertions, and its refusals to start, count as caught too.
         match std::panic::catch_unwind(|| run(&plan)) {
             Err(_) => return seed + 1,
@@ -253,4 +312,33 @@ fn syncing_only_the_newest_file_is_caught() {
 #[test]
 fn not_syncing_the_recovered_tail_is_caught() {
     println!("seeds: {}", seeds_until_caught(Bug::RecoveredTailNotSynced, 24, kill_then_cut));
+}
+
+/// Runs seeds with a bug in the write-ahead log until clients miss a record. That seed must be clean without the bug.
+fn wal_flaw_caught(flaw: Flaw, wal_file_bytes: u64, value_bytes: usize) {
+    let tuning = tuning(wal_file_bytes, Duration::ZERO);
+    for seed in 0..100 {
+        let faults = late_cut(&mut (seed + 1));
+        let sound =
+            Plan { batches: 150, value_bytes, trickles: true, ends_early: true, tuning, faults, ..Plan::new(seed) };
+        let violations = run(&Plan { flaw: Some(flaw), ..sound.clone() }).violations;
+        let has = |id: &str| violations.iter().any(|violation| violation.starts_with(id));
+        // A run that is stuck has no last read, and misses every record.
+        if has("lost-write") && !has("availability-gap") {
+            check(&sound);
+            println!("{flaw:?}: caught with {} seeds: {}", seed + 1, violations[0]);
+            return;
+        }
+    }
+    panic!("{flaw:?} was not caught");
+}
+
+#[test]
+fn reusing_a_wal_file_before_its_segments_are_synced_is_caught() {
+    wal_flaw_caught(Flaw::WalReusedEarly, 128 << 10, 100);
+}
+
+#[test]
+fn a_small_append_that_overtakes_a_large_one_is_caught() {
+    wal_flaw_caught(Flaw::WalOvertakes, 1 << 20, LARGE_VALUE_BYTES);
 }

@@ -84,8 +84,8 @@ impl AsyncRead for HashingReader {
         let polled = Pin::new(&mut me.stream).poll_read(context, buf);
         let heard = &buf.filled()[before..];
         let mut state = me.wires.lock();
-        for byte in heard {
-            state.hash = (state.hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+        if !heard.is_empty() {
+            state.hash = crate::history::hashed(state.hash, heard);
         }
         polled
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::broker::{Broker, Env};
+use ottla::broker::{Broker, Env, Tuning};
 use ottla::clock::Clock;
 use ottla::config::{Config, Durability};
 use ottla::coordinator::Tamper;
@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 
 use crate::bugs::{Bug, BuggyDisk};
 use crate::network::{Links, SimNetwork};
+use crate::tuning::{self, Activity, ActivityCounter};
 
 /// The host name of a broker that is alone.
 pub const BROKER: &str = "broker";
@@ -133,6 +134,8 @@ struct State {
     device: Device,
     bug: Option<Bug>,
     flaws: Flaws,
+    tuning: Tuning,
+    activity: ActivityCounter,
     seed: u64,
     lives: u64,
     boots: u64,
@@ -201,6 +204,8 @@ impl SimBroker {
             device,
             bug: None,
             flaws: Flaws::NONE,
+            tuning: tuning::drawn(seed),
+            activity: ActivityCounter::default(),
             seed,
             lives: 0,
             boots: 0,
@@ -244,6 +249,15 @@ impl SimBroker {
     /// Plants a bug in the broker's code, in every later process.
     pub fn flaw(&self, flaw: Flaw) {
         self.lock().flaws = Flaws::plant(flaw);
+    }
+
+    /// Gives every later process this tuning, in place of the one that the seed draws.
+    pub fn tune(&self, tuning: Tuning) {
+        self.lock().tuning = tuning;
+    }
+
+    pub fn activity(&self) -> Activity {
+        *self.lock().activity.lock()
     }
 
     /// Makes each disk job take `latency` from now on. `None` restores the usual latency.
@@ -374,7 +388,12 @@ impl SimBroker {
     /// Runs one process of the broker, until the host is crashed.
     pub async fn run_process(self) -> turmoil::Result {
         let (env, config, stop) = self.new_life();
-        match Broker::start(config, env).await {
+        let (tuning, activity) = {
+            let state = self.lock();
+            (state.tuning, state.activity.clone())
+        };
+        activity.watch_disk(&self.disk());
+        match Broker::start_tuned(config, env, tuning).await {
             Ok(broker) => {
                 {
                     let mut state = self.lock();
@@ -386,6 +405,7 @@ impl SimBroker {
                     biased;
                     () = stop.notified() => {}
                     () = deeds.run(&running) => {}
+                    () = activity.watch_replicas(&running) => {}
                 }
                 drop(running);
                 let stopped = broker.stop().await;

@@ -29,6 +29,12 @@ pub struct Topic {
 pub const TOPIC: Topic = Topic { name: "simulated", partitions: 2 };
 /// Batches that a producer has in flight: Kafka's limit for idempotent producers.
 const IN_FLIGHT: usize = 5;
+/// Of an uneven producer's batches, one in so many has values of the full size. The others fit the write-ahead log.
+const LARGE_EVERY: usize = 11;
+const SMALL_VALUE_BYTES: usize = 2_000;
+/// After so many batches it is silent for long enough that its partition rests.
+const LULL_EVERY: usize = 25;
+const LULL: Duration = Duration::from_millis(80);
 const VERSION_PRODUCE: i16 = 8;
 const VERSION_FETCH: i16 = 11;
 
@@ -88,6 +94,8 @@ pub struct IdempotentProducer {
     pub value_bytes: usize,
     /// How long it waits before each batch.
     pub rest: Duration,
+    /// Whether it has lulls, and most of its batches are small.
+    pub is_uneven: bool,
 }
 
 impl IdempotentProducer {
@@ -109,6 +117,9 @@ impl IdempotentProducer {
                         }
                         if !self.rest.is_zero() {
                             tokio::time::sleep(self.rest).await;
+                        }
+                        if self.is_uneven && sent % LULL_EVERY == LULL_EVERY - 1 {
+                            tokio::time::sleep(LULL).await;
                         }
                         let batch = self.batch(sent, id, sequence);
                         sequence += i32::try_from(batch.values.len()).expect("small");
@@ -149,9 +160,11 @@ impl IdempotentProducer {
         let mut values = Vec::new();
         let producer = Producer { id: id.0, epoch: id.1, base_sequence };
         let mut builder = BatchBuilder::new(Compression::None).producer(producer);
+        let is_small = self.is_uneven && number % LARGE_EVERY != LARGE_EVERY / 2;
+        let bytes = if is_small { SMALL_VALUE_BYTES } else { self.value_bytes };
         for record in 0..=number % 3 {
             let mut value = format!("{}-{number:05}-{record}", self.name);
-            value.extend(std::iter::repeat_n('.', self.value_bytes.saturating_sub(value.len())));
+            value.push_str(&".".repeat(bytes.saturating_sub(value.len())));
             let timestamp = 1_700_000_000_000 + i64::try_from(number).expect("small");
             builder.push(&NewRecord { timestamp, key: None, value: Some(value.as_bytes()), headers: &[] });
             values.push(value);

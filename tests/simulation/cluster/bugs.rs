@@ -27,14 +27,14 @@ fn at_once(act: Fault) -> (Duration, Fault) {
 }
 
 /// Runs seeds with and without the bug, until clients see one of the violations `ids`. Runs without it must be clean.
-fn caught(what: &str, ids: &[&str], plan: impl Fn(u64) -> (Plan, Plan)) {
+fn caught(what: &str, ids: &'static [&'static str], plan: impl Fn(u64) -> (Plan, Plan)) {
     for seed in 0..SEEDS_MAX {
         let (flawed, sound) = plan(seed);
         let outcome = run(&sound);
         assert!(outcome.violations.is_empty(), "{what}: seed {seed} without the bug: {:#?}", outcome.violations);
         assert!(outcome.struck.missed.is_empty(), "{what}: seed {seed}: never struck: {:?}", outcome.struck.missed);
         assert!(!sound.trims || outcome.moved_starts > 0, "{what}: seed {seed}: nothing was ever deleted");
-        let violations = run(&flawed).violations;
+        let violations = run(&Plan { ends_at: ids, ..flawed }).violations;
         let found = violations.iter().find(|violation| ids.iter().any(|id| violation.starts_with(id)));
         let Some(found) = found else {
             println!("{what}: seed {seed}: not caught; {:?}", violations.first());
@@ -46,7 +46,7 @@ fn caught(what: &str, ids: &[&str], plan: impl Fn(u64) -> (Plan, Plan)) {
     panic!("{what} is not caught in {SEEDS_MAX} seeds");
 }
 
-fn flaw_caught(flaw: Flaw, ids: &[&str], plan: impl Fn(u64) -> Plan) {
+fn flaw_caught(flaw: Flaw, ids: &'static [&'static str], plan: impl Fn(u64) -> Plan) {
     caught(&format!("{flaw:?}"), ids, |seed| {
         let mut sound = plan(seed);
         sound.fault_steps = after_rest(sound.fault_steps);

@@ -18,6 +18,7 @@ use super::sim_cluster::{SimCluster, host};
 use crate::client::{Client, Lost};
 use crate::draw;
 use crate::history::Shared;
+use crate::tuning::LARGE_VALUE_BYTES;
 
 /// The topic of cluster runs.
 pub const TOPIC: &str = "replicated";
@@ -25,6 +26,11 @@ pub const TOPIC: &str = "replicated";
 const IN_FLIGHT: usize = 5;
 /// A producer sends at least this many batches, and more until the fault schedule is over.
 const BATCHES_MIN: usize = 20;
+/// Uneven producers of a partition are silent together, for so many milliseconds of each period: its group can rest.
+const LULL_MS: u64 = 170;
+const LULL_PERIOD_MS: u64 = 430;
+/// One in so many of their batches is too large for the write-ahead log.
+const LARGE_EVERY: usize = 29;
 const VERSION_PRODUCE: i16 = 8;
 const VERSION_METADATA: i16 = 8;
 
@@ -161,6 +167,8 @@ pub struct Producer {
     pub partition: i32,
     pub value_bytes: usize,
     pub rest: Duration,
+    /// Whether it has lulls, and a large batch now and then.
+    pub is_uneven: bool,
     /// Whether it looks up the leader again before each batch, after the wait.
     pub asks_anew: bool,
     /// The state of its random draws.
@@ -191,7 +199,7 @@ impl Producer {
         let mut outbox = Outbox::default();
         loop {
             if self.asks_anew && outbox.unacked.is_empty() && self.has_more(&outbox) {
-                tokio::time::sleep(self.rest).await;
+                self.wait().await;
                 self.write(id, &mut outbox);
             }
             let led = self.stage.leader(&mut turn, self.partition).await;
@@ -204,6 +212,16 @@ impl Producer {
                 (outbox.sequence, outbox.unacked) = (0, VecDeque::new());
             }
             pause().await;
+        }
+    }
+
+    /// Waits until the next batch is due.
+    async fn wait(&self) {
+        tokio::time::sleep(self.rest).await;
+        let now = u64::try_from(turmoil::elapsed().as_millis()).expect("a short simulation");
+        let into = (now + LULL_MS * u64::from(self.partition.unsigned_abs())) % LULL_PERIOD_MS;
+        if self.is_uneven && into < LULL_MS {
+            tokio::time::sleep(Duration::from_millis(LULL_MS - into)).await;
         }
     }
 
@@ -222,7 +240,7 @@ impl Producer {
         loop {
             while on_wire.len() < IN_FLIGHT && self.goes_on(outbox, on_wire.len()) {
                 if on_wire.len() == outbox.unacked.len() {
-                    tokio::time::sleep(self.rest).await;
+                    self.wait().await;
                     self.write(id, outbox);
                 } else {
                     self.stage.history.lock().resent += 1;
@@ -250,7 +268,9 @@ impl Producer {
         let mut builder = BatchBuilder::new(Compression::None).producer(producer);
         for record in 0..=number % 3 {
             let mut value = format!("{}-{number:05}-{record}", self.name);
-            value.extend(std::iter::repeat_n('.', self.value_bytes.saturating_sub(value.len())));
+            let is_large = self.is_uneven && record == 0 && number % LARGE_EVERY == LARGE_EVERY / 2;
+            let bytes = if is_large { LARGE_VALUE_BYTES } else { self.value_bytes };
+            value.push_str(&".".repeat(bytes.saturating_sub(value.len())));
             let timestamp = 1_700_000_000_000 + i64::try_from(number).expect("small");
             builder.push(&NewRecord { timestamp, key: None, value: Some(value.as_bytes()), headers: &[] });
             values.push(value);

@@ -35,6 +35,8 @@ pub struct Seen {
     pub compared: u64,
     /// Why the replicas are not equal yet, at the end of a run.
     pub waits_for: Option<String>,
+    /// Whether the run was ended at a violation, before the last read.
+    pub is_cut_short: bool,
     /// Requests refused by brokers that did not lead.
     pub redirected: u64,
 }

@@ -21,6 +21,7 @@ use crate::groups::group_set::GroupSet;
 use crate::groups::scenario::{Broken, Scenario};
 use crate::groups::{GroupContext as GroupStage, TOPIC, others, short_sessions};
 use crate::history::Shared;
+use crate::tuning::Activity;
 
 /// Simulated time after which a run that has not finished is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(180);
@@ -39,6 +40,7 @@ struct Outcome {
     /// How often all groups were at rest as before, after a fault had struck a broker.
     kept: usize,
     took: Duration,
+    activity: Activity,
 }
 
 fn scenes(seed: u64) -> Vec<Step> {
@@ -102,6 +104,7 @@ fn play(seed: u64, cast: GroupSet) -> Outcome {
         failovers: events.failovers,
         kept: events.kept,
         took: ended.took,
+        activity: room.activity(),
     }
 }
 
@@ -158,8 +161,10 @@ fn check(seed: u64, cast: GroupSet) {
     let first: Vec<_> = outcome.violations.iter().take(5).collect();
     assert!(first.is_empty(), "seed {seed}: {} violations: {first:#?}", outcome.violations.len());
     assert!(outcome.struck.missed.is_empty(), "seed {seed}: never struck: {:?}", outcome.struck.missed);
-    let Outcome { coverage, failovers, kept, took, .. } = outcome;
-    println!("seed {seed}: {took:?}, {failovers} failovers, {coverage:?}");
+    let Outcome { coverage, failovers, kept, took, activity, .. } = outcome;
+    println!("seed {seed}: {took:?}, {failovers} failovers, {coverage:?}, {activity:?}");
+    activity.check_wal(seed);
+    activity.check_rests(seed, super::BROKERS);
     assert_eq!(kept, QUIET, "seed {seed}: not everything was played");
     assert!(failovers >= 2, "seed {seed}: coordinators failed over {failovers} times");
     assert!(coverage.acked >= 200 && coverage.maybe > 0, "seed {seed}: too little was seen: {coverage:?}");

@@ -14,10 +14,13 @@ mod movers;
 mod offline;
 mod readers;
 pub mod replicas;
+mod resting;
 pub mod schedule;
+mod script;
 pub mod sim_cluster;
 mod tests;
 mod trims;
+mod wal;
 mod write_latency;
 
 use std::collections::BTreeSet;
@@ -31,6 +34,7 @@ use sim_cluster::{FaultReport, SimCluster};
 use tokio::task::JoinSet;
 
 use crate::history::Shared;
+use crate::tuning::Activity;
 
 /// Simulated time that a run may take beside its fault schedule.
 const CALM_TIME_MAX: Duration = Duration::from_secs(60);
@@ -45,12 +49,16 @@ struct Plan {
     is_early: bool,
     /// The bug that is planted in every broker.
     flaw: Option<Flaw>,
+    /// Violations that end the run as soon as clients have seen one.
+    ends_at: &'static [&'static str],
     /// Configs of the topic beside `segment.bytes`.
     configs: &'static [(&'static str, &'static str)],
     /// How long clients wait for a reply.
     patience: Duration,
     /// How long producers wait before each batch.
     rest: Duration,
+    /// Whether producers have lulls, and a large batch now and then.
+    is_uneven: bool,
     /// How many producers each partition has.
     producers: u64,
     /// Whether producers look up the leader again before each batch.
@@ -75,9 +83,11 @@ impl Plan {
             partitions: 1,
             is_early: false,
             flaw: None,
+            ends_at: &[],
             configs: &[],
             patience: Duration::from_secs(2),
             rest: Duration::from_millis(20),
+            is_uneven: false,
             producers: 2,
             asks_anew: false,
             trims: false,
@@ -112,6 +122,7 @@ struct Outcome {
     moved_starts: u64,
     moves: u64,
     took: Duration,
+    activity: Activity,
 }
 
 /// Simulated time, for the brokers' log lines.
@@ -155,8 +166,7 @@ fn run_plan(plan: &Plan) -> Outcome {
     }
     let lasts: Duration =
         plan.fault_steps.iter().map(|fault_step| fault_step.lasts + fault_step.rest + Duration::from_secs(2)).sum();
-    let (played, plan_) = (stage.clone(), plan.clone());
-    let driven = async move { drive(&played, &plan_).await };
+    let driven = drive_until_caught(stage.clone(), plan.clone());
     let (ended, struck) = room.simulate(plan.seed, &plan.fault_steps, lasts + CALM_TIME_MAX, driven);
     let (history, seen) = (stage.history.lock(), stage.evidence.lock());
     let mut violations = crate::panics::seen();
@@ -165,6 +175,8 @@ fn run_plan(plan: &Plan) -> Outcome {
     if ended.stuck {
         let why = seen.waits_for.as_deref().unwrap_or("the clients are not done");
         violations.push(format!("availability-gap: the run was not over in time: {why}"));
+    }
+    if ended.stuck || seen.is_cut_short {
         violations.extend(history.contradictions());
     } else {
         violations.extend(history.violations());
@@ -195,6 +207,27 @@ fn run_plan(plan: &Plan) -> Outcome {
         epochs: seen.epochs(),
         compared: seen.compared,
         took: ended.took,
+        activity: room.activity(),
+    }
+}
+
+/// Drives the clients until they are done, or have seen a violation that ends the run.
+async fn drive_until_caught(stage: ClientContext, plan: Plan) {
+    let ends = |found: &[String]| found.iter().any(|it| plan.ends_at.iter().any(|id| it.starts_with(id)));
+    let is_caught = || {
+        ends(&stage.evidence.lock().broken)
+            || ends(&stage.cluster.broken())
+            || ends(&stage.history.lock().contradictions())
+    };
+    let caught = async {
+        while !is_caught() {
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = drive(&stage, &plan) => {}
+        () = caught, if !plan.ends_at.is_empty() => stage.evidence.lock().is_cut_short = true,
     }
 }
 
@@ -229,6 +262,7 @@ async fn drive(stage: &ClientContext, plan: &Plan) {
                 partition,
                 value_bytes: plan.value_bytes,
                 rest: plan.rest + Duration::from_millis(25 * nth),
+                is_uneven: plan.is_uneven,
                 asks_anew: plan.asks_anew,
                 is_forgotten: false,
                 turn: turn.rotate_left(17 + u32::try_from(nth).expect("small")),

@@ -1,6 +1,5 @@
 //! Replicas that fail on a live broker: a Raft core ends, damage cannot be mended yet, or files cannot be removed.
 
-use std::future::Future;
 use std::time::Duration;
 
 use ottla::protocol::error_code::ErrorCode;
@@ -8,55 +7,19 @@ use ottla::protocol::messages::DeleteTopicsRequest;
 use tokio::time::Instant;
 
 use super::clients::{ClientContext, pause};
-use super::evidence::Evidence;
 use super::replicas;
 use super::schedule::{BROKERS, FOLLOWER_1, FOLLOWER_2, Fault, LEADER, LinkFault, Step, between};
-use super::sim_cluster::SimCluster;
+use super::script::{play, whole};
 use super::write_latency::write;
-use crate::history::Shared;
 use crate::sim_broker::BrokerAction;
+use crate::tuning::drawn;
 
-/// How long a run may take beside its fault schedule.
-const TIME_MAX: Duration = Duration::from_secs(90);
 /// How soon a replica is open again, or its files are removed, when nothing prevents it any more.
 const OPEN_WITHIN: Duration = Duration::from_secs(8);
-
-/// Runs a fault schedule with one topic of one partition, and with `act` as the client.
-fn play<F: Future<Output = ()> + 'static>(
-    seed: u64,
-    fault_steps: &[Step],
-    act: impl FnOnce(ClientContext, u64) -> F + Send,
-) {
-    super::listen();
-    let room = SimCluster::new(seed, |_| {}, None);
-    let stage = ClientContext {
-        history: Shared::default(),
-        evidence: Evidence::default(),
-        cluster: room.clone(),
-        topic: super::clients::TOPIC,
-        partitions: 1,
-        patience: Duration::from_secs(5),
-        configs: &[],
-        may_lose: false,
-    };
-    let lasts: Duration = fault_steps.iter().map(|fault_step| fault_step.lasts + fault_step.rest).sum();
-    let (ended, struck) = room.simulate(seed, fault_steps, lasts + TIME_MAX, act(stage, seed ^ 0x0ff));
-    assert!(!ended.stuck && struck.missed.is_empty(), "seed {seed}: {:?}", struck.missed);
-}
 
 /// Returns how many partitions are offline on a broker.
 fn offline(stage: &ClientContext, broker: usize) -> usize {
     stage.cluster.brokers[broker].running().map_or(0, |running| running.replicas.counts().1)
-}
-
-/// Waits until every broker has every replica and all are equal. Returns how long that took.
-async fn whole(stage: &ClientContext) -> Duration {
-    let began = Instant::now();
-    while let Err(why) = replicas::compare(&stage.cluster) {
-        println!("{:?}: {why}", began.elapsed());
-        pause().await;
-    }
-    began.elapsed()
 }
 
 /// The leader has to send entries from a damaged place to a follower that was away. The only other replica that has
@@ -109,7 +72,7 @@ fn a_leader_outlives_damage_that_no_replica_can_mend_and_fills_a_follower_once_i
             Step::new(vec![(Duration::ZERO, Fault::Kill(vec![FOLLOWER_2]))], Duration::from_secs(5), Duration::ZERO),
             Step::new(alone.collect(), Duration::from_secs(25), Duration::ZERO),
         ];
-        crate::deterministic_thread::run(seed, || play(seed, &fault_steps, damage));
+        play(seed, drawn(seed), &fault_steps, damage);
     }
 }
 
@@ -133,7 +96,7 @@ async fn ended(stage: ClientContext, mut turn: u64) {
 #[test]
 fn a_replica_whose_core_has_ended_is_opened_again() {
     for seed in crate::seeds(1) {
-        crate::deterministic_thread::run(seed, || play(seed, &[], ended));
+        play(seed, drawn(seed), &[], ended);
     }
 }
 
@@ -175,6 +138,6 @@ async fn leftovers(stage: ClientContext, mut turn: u64) {
 #[test]
 fn files_that_could_not_be_removed_are_removed_later() {
     for seed in crate::seeds(1) {
-        crate::deterministic_thread::run(seed, || play(seed, &[], leftovers));
+        play(seed, drawn(seed), &[], leftovers);
     }
 }

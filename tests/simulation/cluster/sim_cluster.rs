@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla::broker::Tuning;
 use ottla::config::{Config, HostPort};
 use ottla::coordinator::Tamper;
 use ottla::ids::BrokerId;
@@ -18,6 +19,7 @@ use crate::deterministic_thread;
 use crate::network::Links;
 use crate::runner::{self, Ended};
 use crate::sim_broker::SimBroker;
+use crate::tuning::{self, Activity};
 
 /// The port for other brokers.
 const CLUSTER_PORT: u16 = 9192;
@@ -84,7 +86,7 @@ fn configure(config: &mut Config, broker: usize) {
 }
 
 impl SimCluster {
-    /// Creates brokers with empty disks.
+    /// Creates brokers with empty disks, and the seed's tuning.
     pub fn new(seed: u64, adjust: fn(&mut Config), tamper: Option<Arc<dyn Tamper<GroupShard>>>) -> Self {
         let wires = Links::default();
         let broker = |broker: usize| {
@@ -95,6 +97,7 @@ impl SimCluster {
                 adjust(config);
             };
             world.configure(adjust, tamper.clone());
+            world.tune(tuning::drawn(seed));
             world
         };
         let brokers = Arc::new((0..BROKERS).map(broker).collect());
@@ -107,6 +110,15 @@ impl SimCluster {
             scenes: Arc::default(),
             seen: Arc::default(),
         }
+    }
+
+    pub fn tune(&self, tuning: Tuning) {
+        self.brokers.iter().for_each(|broker| broker.tune(tuning));
+    }
+
+    /// Returns the activity of all brokers together.
+    pub fn activity(&self) -> Activity {
+        self.brokers.iter().map(SimBroker::activity).fold(Activity::default(), Activity::plus)
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::schedule::{Fault, FaultKind, LinkFault, fault_schedule};
+use super::schedule::{BROKERS, Fault, FaultKind, LinkFault, fault_schedule};
 use super::{Outcome, Plan, run};
 
 pub fn check(plan: &Plan) -> Outcome {
@@ -29,7 +29,7 @@ fn calm(seed: u64) -> Plan {
 fn plan(seed: u64, kind: FaultKind, scenes: usize) -> Plan {
     // On some seeds, values are large enough for segments to roll.
     let value_bytes = if seed % 3 == 2 { 2_500 } else { 100 };
-    Plan { value_bytes, partitions: 2, ..Plan::new(seed, fault_schedule(seed, kind, scenes)) }
+    Plan { value_bytes, partitions: 2, is_uneven: true, ..Plan::new(seed, fault_schedule(seed, kind, scenes)) }
 }
 
 /// Runs a schedule with this many steps of one kind on each seed.
@@ -41,15 +41,18 @@ fn stories(kind: FaultKind, default_seeds: u64, scenes: usize, adjust: fn(&mut P
         let outcome = check(&plan);
         simulated += outcome.took;
         println!(
-            "{kind:?} {seed}: {:?}, {} acked, {} resent, {} epochs, {} compared, {} faults, {} moves",
+            "{kind:?} {seed}: {:?}, {} acked, {} resent, {} epochs, {} compared, {} faults, {} moves, {:?}",
             outcome.took,
             outcome.acked,
             outcome.resent,
             outcome.epochs,
             outcome.compared,
             outcome.struck.hit,
-            outcome.moves
+            outcome.moves,
+            outcome.activity
         );
+        outcome.activity.check_rests(seed, BROKERS);
+        outcome.activity.check_wal(seed);
     }
     let per_second = simulated.as_secs_f64() / began.elapsed().as_secs_f64();
     println!("{kind:?}: {simulated:?} simulated in {:?}: {per_second:.1} s each second", began.elapsed());

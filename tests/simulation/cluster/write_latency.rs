@@ -12,34 +12,43 @@ use ottla::protocol::messages::produce::{PartitionProduceData, TopicProduceData}
 use ottla::protocol::record::{BatchBuilder, NewRecord};
 use tokio::time::Instant;
 
-use super::clients::{ClientContext, pause};
+use super::clients::{ClientContext, LeaderConnection, pause};
 use super::evidence::Evidence;
 use super::schedule::{Fault, Step};
 use super::sim_cluster::SimCluster;
 use crate::history::Shared;
+use crate::tuning::{drawn, tuning};
 
 const ONE_WAY: Duration = Duration::from_millis(30);
 const SYNC: Duration = Duration::from_millis(20);
 /// What the simulation's steps of 1 ms add: less than a sync or a one-way latency, so that one too many shows.
 const STEPS: Duration = Duration::from_millis(14);
 const RESTS_MS: [u64; 10] = [0, 500, 1_000, 2_000, 3_000, 5_000, 10_000, 15_000, 20_000, 40_000];
+/// The longer rests find all Raft cores shut down, which must cost neither a round trip nor a job of the disk.
+const CORES_REST_AFTER: Duration = Duration::from_secs(4);
 const VERSION: i16 = 8;
+/// The value of each record.
+pub(super) const VALUE: &[u8] = b"first";
 
 /// The length of each rest in milliseconds, and how long the write after it took.
 type Took = Arc<Mutex<Vec<(u64, Duration)>>>;
 
-/// Writes one record, waits for the acknowledgement, and returns how long that took.
-pub(super) async fn write(stage: &ClientContext, led: &mut super::clients::LeaderConnection) -> Duration {
+/// Writes one record, and returns the answer.
+pub(super) async fn try_write(stage: &ClientContext, led: &mut LeaderConnection) -> ErrorCode {
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(&NewRecord { timestamp: 1_700_000_000_000, key: None, value: Some(b"first"), headers: &[] });
+    builder.push(&NewRecord { timestamp: 1_700_000_000_000, key: None, value: Some(VALUE), headers: &[] });
     let data = PartitionProduceData { index: 0, records: Some(builder.build().into()) };
     let topic = TopicProduceData { name: stage.topic.into(), partition_data: vec![data], ..Default::default() };
     let request = ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() };
-    let began = Instant::now();
     let response = led.client.call(VERSION, &request).await.expect("the leader answers");
-    let took = began.elapsed();
-    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
-    took
+    response.responses[0].partition_responses[0].error_code
+}
+
+/// Writes one record, waits for the acknowledgement, and returns how long that took.
+pub(super) async fn write(stage: &ClientContext, led: &mut LeaderConnection) -> Duration {
+    let began = Instant::now();
+    assert_eq!(try_write(stage, led).await, ErrorCode::NONE);
+    began.elapsed()
 }
 
 async fn drive(stage: ClientContext, seed: u64, took: Took) {
@@ -65,6 +74,7 @@ async fn drive(stage: ClientContext, seed: u64, took: Took) {
 fn play(seed: u64) -> Vec<(u64, Duration)> {
     super::listen();
     let room = SimCluster::new(seed, |_| {}, None);
+    room.tune(tuning(drawn(seed).wal_file_bytes, CORES_REST_AFTER));
     let stage = ClientContext {
         history: Shared::default(),
         evidence: Evidence::default(),
@@ -85,6 +95,7 @@ fn play(seed: u64) -> Vec<(u64, Duration)> {
     let driven = drive(stage, seed, Arc::clone(&took));
     let (ended, struck) = room.simulate(seed, &fault_steps, rests + Duration::from_secs(60), driven);
     assert!(!ended.stuck && struck.missed.is_empty(), "seed {seed}: {:?}", struck.missed);
+    room.activity().check_rests(seed, super::BROKERS);
     std::mem::take(&mut *took.lock().unwrap_or_else(PoisonError::into_inner))
 }
 

@@ -37,6 +37,7 @@ use crate::draw;
 use crate::history::Shared;
 use crate::runner::simulate;
 use crate::sim_broker::SimBroker;
+use crate::tuning::Activity;
 use crate::workload::Topic;
 use bugs::{Bug, CoordinatorProxy};
 use check::Coverage;
@@ -116,6 +117,7 @@ struct Outcome {
     kept: usize,
     hash: u64,
     events: u64,
+    activity: Activity,
 }
 
 /// Runs a simulation, which follows from its seed alone.
@@ -152,5 +154,6 @@ fn play(seed: u64, cast: GroupSet, bug: Option<Bug>) -> Outcome {
         kept: events.kept,
         hash: wire.wire_hash() ^ world.disk().trace_hash().rotate_left(1),
         events: ended.disk_ops + wire.wire_events,
+        activity: world.activity(),
     }
 }

@@ -137,8 +137,15 @@ impl Scenario {
         let (mut producers, mut others) = (JoinSet::new(), JoinSet::new());
         for partition in 0..TOPIC.partitions {
             let (name, rest) = (format!("p{partition}"), Duration::from_millis(100));
-            let producer =
-                IdempotentProducer { name, topic: TOPIC, partition, batches: BATCHES, value_bytes: 100, rest };
+            let producer = IdempotentProducer {
+                name,
+                topic: TOPIC,
+                partition,
+                batches: BATCHES,
+                value_bytes: 100,
+                rest,
+                is_uneven: false,
+            };
             producers.spawn(producer.run(self.stage.wire.clone()));
         }
         for group in self.groups().iter().map(|group| group.name).chain([MEMBERLESS]) {

@@ -43,7 +43,9 @@ fn check(seed: u64, cast: GroupSet) -> Outcome {
     let outcome = run(seed, cast, None);
     let first: Vec<_> = outcome.violations.iter().take(5).collect();
     assert!(first.is_empty(), "seed {seed}: {} violations: {first:#?}", outcome.violations.len());
-    println!("seed {seed}: {:?}, {} events", outcome.coverage, outcome.events);
+    println!("seed {seed}: {:?}, {} events, {:?}", outcome.coverage, outcome.events, outcome.activity);
+    outcome.activity.check_wal(seed);
+    outcome.activity.check_rests(seed, 1);
     assert!(outcome.coverage.has(least(cast)), "seed {seed}: too little was seen: {:?}", outcome.coverage);
     let occurred = (outcome.struck, outcome.happened, outcome.kept);
     assert_eq!(occurred, (STRUCK, HAPPENED, KEPT), "seed {seed}: something that was planned did not occur");

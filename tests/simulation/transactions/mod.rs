@@ -23,6 +23,7 @@ use crate::cluster::replicas;
 use crate::cluster::schedule::Step;
 use crate::cluster::sim_cluster::SimCluster;
 use crate::sim_broker::SimBroker;
+use crate::tuning::Activity;
 
 /// Simulated time after which a run that has not finished is stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(90);
@@ -49,6 +50,7 @@ struct Outcome {
     coverage: Coverage,
     hash: u64,
     took: Duration,
+    activity: Activity,
 }
 
 /// What the producers of a run do.
@@ -86,7 +88,7 @@ fn play(plan: &Plan, script: impl Script) -> Outcome {
         violations.push(format!("availability-gap: the run was not over in time: {}", history.waits_for));
     }
     let hash = context.clients.history.lock().wire_hash() ^ cluster.wires.hash().rotate_left(13);
-    Outcome { violations, coverage: history.coverage, hash, took: ended.took }
+    Outcome { violations, coverage: history.coverage, hash, took: ended.took, activity: cluster.activity() }
 }
 
 async fn drive(mut context: Context, script: impl Script) {

@@ -11,7 +11,7 @@ use super::context::{Context, PARTITIONS};
 use super::producer::{Done, Producer, Protocol, SHORT_TIMEOUT, TIMEOUT};
 use super::readers::Reader;
 use super::{Plan, check};
-use crate::cluster::schedule::{FaultKind, Step, fault_schedule};
+use crate::cluster::schedule::{BROKERS, FaultKind, Step, fault_schedule};
 
 const KINDS: [FaultKind; 8] = [
     FaultKind::Kills,
@@ -182,7 +182,9 @@ fn transactions_stay_whole_under_faults() {
     for seed in crate::seeds(3) {
         let outcome = check(&plan(seed), all_producers);
         let coverage = outcome.coverage;
-        println!("seed {seed}: {:?}, {coverage:?}", outcome.took);
+        println!("seed {seed}: {:?}, {coverage:?}, {:?}", outcome.took, outcome.activity);
+        outcome.activity.check_wal(seed);
+        outcome.activity.check_rests(seed, BROKERS);
         assert!(coverage.committed > 0 && coverage.late > 0, "seed {seed}: too little was seen");
     }
 }

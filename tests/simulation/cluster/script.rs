@@ -1,0 +1,127 @@
+//! Runs in which one client follows a script, on a topic with one partition, and looks at the replicas as it goes.
+
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ottla::broker::Tuning;
+use ottla::ids::Offset;
+use ottla::protocol::error_code::ErrorCode;
+use ottla::replica::Replica;
+use tokio::time::{Instant, sleep};
+
+use super::clients::{ClientContext, TOPIC, pause};
+use super::evidence::Evidence;
+use super::replicas;
+use super::schedule::{BROKERS, Step};
+use super::sim_cluster::SimCluster;
+use super::write_latency::{try_write, write};
+use crate::history::Shared;
+use crate::sim_broker::SimBroker;
+
+/// How long a run may take beside its fault schedule.
+const TIME_MAX: Duration = Duration::from_secs(90);
+/// How long a script waits for one thing.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Runs a fault schedule with `script` as the client, and returns what that returns.
+pub fn play<T: Send + 'static>(
+    seed: u64,
+    tuning: Tuning,
+    fault_steps: &[Step],
+    script: impl AsyncFnOnce(ClientContext, u64) -> T + Send + 'static,
+) -> T {
+    crate::deterministic_thread::run(seed, || {
+        super::listen();
+        crate::panics::watch();
+        println!("seed {seed}: {tuning:?}");
+        let room = SimCluster::new(seed, |_| {}, None);
+        room.tune(tuning);
+        let evidence = Evidence::default();
+        let stage = ClientContext {
+            history: Shared::default(),
+            evidence: evidence.clone(),
+            cluster: room.clone(),
+            topic: TOPIC,
+            partitions: 1,
+            patience: Duration::from_secs(5),
+            configs: &[],
+            may_lose: false,
+        };
+        let lasts: Duration = fault_steps.iter().map(|fault_step| fault_step.lasts + fault_step.rest).sum();
+        let (tell, told) = mpsc::channel();
+        let client = async move { tell.send(script(stage, seed ^ 0x0ff).await).expect("the test waits") };
+        let (_, struck) = room.simulate(seed, fault_steps, lasts + TIME_MAX, client);
+        let mut violations = crate::panics::seen();
+        violations.extend(evidence.lock().broken.iter().cloned());
+        violations.extend(room.brokers.iter().flat_map(SimBroker::start_errors));
+        violations.extend(struck.missed.iter().map(|fault| format!("never struck: {fault:?}")));
+        assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
+        told.try_recv().expect("the script ends in time")
+    })
+}
+
+/// Waits until something holds, and returns how long that took.
+pub async fn until(what: &str, holds: impl Fn() -> bool) -> Duration {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < PATIENCE, "waited in vain until {what}");
+        sleep(Duration::from_millis(2)).await;
+    }
+    began.elapsed()
+}
+
+/// Waits until every broker has every replica and all are equal. Returns how long that took.
+pub async fn whole(stage: &ClientContext) -> Duration {
+    let began = Instant::now();
+    while let Err(why) = replicas::compare(&stage.cluster) {
+        assert!(began.elapsed() < PATIENCE, "{why}");
+        pause().await;
+    }
+    began.elapsed()
+}
+
+impl ClientContext {
+    /// Returns a broker's replica of the partition, if it is open.
+    pub fn replica(&self, broker: usize) -> Option<Arc<Replica>> {
+        let running = self.cluster.brokers[broker].running()?;
+        let is_meant = |replica: &Arc<Replica>| {
+            let topic = replica.id().topic;
+            running.controller.read(|state| state.topic_by_id(topic).is_some_and(|it| it.name == self.topic))
+        };
+        running.replicas.open().into_iter().find(is_meant)
+    }
+
+    /// Looks at each open replica of the partition.
+    pub fn of_replicas<T>(&self, look: impl Fn(&Replica) -> T) -> Vec<T> {
+        (0..BROKERS).filter_map(|broker| self.replica(broker)).map(|replica| look(&replica)).collect()
+    }
+
+    /// Returns the broker that serves the partition.
+    pub fn serving(&self) -> Option<usize> {
+        (0..BROKERS).find(|broker| self.replica(*broker).is_some_and(|replica| replica.term().is_some()))
+    }
+
+    /// Writes records one by one, without a retry.
+    pub async fn write_records(&self, turn: &mut u64, records: i64) {
+        let mut led = self.leader(turn, 0).await;
+        for _ in 0..records {
+            write(self, &mut led).await;
+        }
+    }
+
+    /// The same after a move. A leader refuses the first batch that follows entries of Raft's own, and stores nothing.
+    pub async fn write_after_move(&self, turn: &mut u64, records: i64) {
+        let code = try_write(self, &mut self.leader(turn, 0).await).await;
+        assert!([ErrorCode::NONE, ErrorCode::NOT_LEADER_OR_FOLLOWER].contains(&code), "{code:?}");
+        self.write_records(turn, records - i64::from(code == ErrorCode::NONE)).await;
+    }
+
+    /// Checks that all replicas become equal and end at this offset, and that a client can read up to it.
+    pub async fn check_ends_at(&self, turn: &mut u64, end: i64) {
+        self.evidence.lock().known(0, end);
+        until("all replicas are open", || self.of_replicas(Replica::id).len() == BROKERS).await;
+        whole(self).await;
+        assert_eq!(self.of_replicas(|it| it.log().state().log_end_offset), [Offset(end); BROKERS], "lost-write");
+        self.read_all(turn).await;
+    }
+}
