@@ -128,10 +128,16 @@ const IMPURE_WORDS_OUTSIDE_TESTS: &[(&str, &str)] = &[
     ("std::thread", "only log/disk/mmap/lanes.rs has threads"),
     ("thread::spawn", "only log/disk/mmap/lanes.rs has threads"),
 ];
-/// Files that may use the system's locks: what builds ours on them, threads that wait for work under one, and the
-/// tests' disk, in which no threads are to be interleaved.
-const LOCK_PLACES: &[&str] =
-    &["sync.rs", "sync/", "log/disk/mmap/lanes.rs", "log/disk/mem_disk.rs", "log/disk/mem_disk/"];
+/// Files that may use the system's locks: what builds ours on them, threads that wait for work under one,
+/// openraft's channels, and the tests' disk, in which no threads are to be interleaved.
+const LOCK_PLACES: &[&str] = &[
+    "sync.rs",
+    "sync/",
+    "raft/runtime/watch.rs",
+    "log/disk/mmap/lanes.rs",
+    "log/disk/mem_disk.rs",
+    "log/disk/mem_disk/",
+];
 /// The only file with `unsafe`.
 const UNSAFE_PLACE: &str = "log/disk/mmap/map.rs";
 /// The only file of a pure room that starts threads.
@@ -143,6 +149,7 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
     ("broker.rs", "the listener's handle is kept and awaited by Broker::stop"),
     ("broker/membership.rs", "the port for other brokers is kept, and aborted with it"),
     ("raft/cluster_kit.rs", "tests: aborted with the broker that they play"),
+    ("raft/core.rs", "wakes a core, whether or not a caller waits; a stop waits for it"),
     ("raft/flusher.rs", "sleeps for half a minute at most, and keeps nothing alive meanwhile"),
     ("raft/node/state.rs", "one call into a group's core, which ends with the core"),
     ("raft/transport/link.rs", "carries a stream, and is aborted with it"),

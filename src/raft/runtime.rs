@@ -1,19 +1,15 @@
-//! The async runtime under openraft: tokio's, with a watch channel that wakes waiting tasks in order.
-//!
-//! tokio's own watch channel wakes them in a random order that no seed decides: a simulation would not repeat itself.
+//! The async runtime under openraft: tokio's, with other channels, and a note of each panic.
+
+mod mpsc;
+mod watch;
 
 use std::future::Future;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::FutureExt;
-use openraft_rt::watch::{self, RecvError, SendError};
-use openraft_rt::{AsyncRuntime, OptionalSend, OptionalSync};
+use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
-use tokio::sync::{Notify, watch as tokio_watch};
-use tokio::task::unconstrained;
 
 use crate::sync::end_broker_on_panic;
 
@@ -56,7 +52,7 @@ impl Drop for PanicGuard {
     }
 }
 
-/// tokio, with another watch channel.
+/// tokio, with other channels.
 #[derive(Debug)]
 pub struct Ordered(TokioRuntime);
 
@@ -68,8 +64,8 @@ impl AsyncRuntime for Ordered {
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = OrderedWatch;
+    type Mpsc = mpsc::BoxedMpsc;
+    type Watch = watch::OrderedWatch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 
@@ -123,116 +119,27 @@ impl AsyncRuntime for Ordered {
     }
 }
 
-/// Watch channels that wake in order.
-pub struct OrderedWatch;
-
-/// What all senders of a channel share. Dropping the last sender closes the channel.
-struct Source<T> {
-    values: Option<tokio_watch::Sender<T>>,
-    changes: Arc<Notify>,
-}
-
-impl<T> Source<T> {
-    fn values(&self) -> &tokio_watch::Sender<T> {
-        self.values.as_ref().expect("it is taken when it is dropped")
-    }
-}
-
-impl<T> Drop for Source<T> {
-    fn drop(&mut self) {
-        drop(self.values.take());
-        self.changes.notify_waiters();
-    }
-}
-
-/// Sets the value.
-pub struct OrderedSender<T>(Arc<Source<T>>);
-
-impl<T> Clone for OrderedSender<T> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-/// Sees the value.
-pub struct OrderedReceiver<T> {
-    values: tokio_watch::Receiver<T>,
-    changes: Arc<Notify>,
-}
-
-impl<T> Clone for OrderedReceiver<T> {
-    fn clone(&self) -> Self {
-        Self { values: self.values.clone(), changes: Arc::clone(&self.changes) }
-    }
-}
-
-impl watch::Watch for OrderedWatch {
-    type Sender<T: OptionalSend + OptionalSync> = OrderedSender<T>;
-    type Receiver<T: OptionalSend + OptionalSync> = OrderedReceiver<T>;
-    type Ref<'a, T: OptionalSend + 'a> = tokio_watch::Ref<'a, T>;
-
-    fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Self::Sender<T>, Self::Receiver<T>) {
-        let (sender, values) = tokio_watch::channel(init);
-        let changes = Arc::new(Notify::new());
-        let source = Source { values: Some(sender), changes: Arc::clone(&changes) };
-        (OrderedSender(Arc::new(source)), OrderedReceiver { values, changes })
-    }
-}
-
-impl<T: OptionalSend + OptionalSync> watch::WatchSender<OrderedWatch, T> for OrderedSender<T> {
-    fn send(&self, value: T) -> Result<(), SendError<T>> {
-        self.0.values().send(value).map_err(|error| SendError(error.0))?;
-        self.0.changes.notify_waiters();
-        Ok(())
-    }
-
-    fn send_if_modified<F>(&self, modify: F) -> bool
-    where
-        F: FnOnce(&mut T) -> bool,
-    {
-        let modified = self.0.values().send_if_modified(modify);
-        if modified {
-            self.0.changes.notify_waiters();
-        }
-        modified
-    }
-
-    fn borrow_watched(&self) -> tokio_watch::Ref<'_, T> {
-        self.0.values().borrow()
-    }
-
-    fn subscribe(&self) -> OrderedReceiver<T> {
-        OrderedReceiver { values: self.0.values().subscribe(), changes: Arc::clone(&self.0.changes) }
-    }
-}
-
-impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<OrderedWatch, T> for OrderedReceiver<T> {
-    async fn changed(&mut self) -> Result<(), RecvError> {
-        loop {
-            let mut change = pin!(self.changes.notified());
-            // Before looking at the value: a value that is sent later wakes this task.
-            change.as_mut().enable();
-            // Without tokio's budget for a task: used up, it would hide the change, and this task would not wake.
-            if let Some(changed) = unconstrained(self.values.changed()).now_or_never() {
-                return changed.map_err(|_| RecvError(()));
-            }
-            change.await;
-        }
-    }
-
-    fn borrow_watched(&self) -> tokio_watch::Ref<'_, T> {
-        self.values.borrow()
-    }
-
-    fn borrow_and_update(&mut self) -> tokio_watch::Ref<'_, T> {
-        self.values.borrow_and_update()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft_rt::watch::{Watch as _, WatchReceiver as _, WatchSender as _};
+
+    #[tokio::test]
+    async fn the_channels_do_what_openraft_asks() {
+        type Suite = openraft_rt::testing::Suite<Ordered>;
+        Suite::test_mpsc_recv_empty().await;
+        Suite::test_mpsc_recv_channel_closed().await;
+        Suite::test_mpsc_weak_sender_wont_prevent_channel_close().await;
+        Suite::test_mpsc_weak_sender_upgrade().await;
+        Suite::test_mpsc_send_to_closed_channel().await;
+        Suite::test_watch_init_value().await;
+        Suite::test_watch_overwrite_init_value().await;
+        Suite::test_watch_send_error_no_receiver().await;
+        Suite::test_watch_send_if_modified().await;
+        Suite::test_watch_changed_marks_as_seen().await;
+        Suite::test_watch_borrow_and_update_marks_seen().await;
+        Suite::test_watch_multiple_receivers().await;
+        Suite::test_watch_subscribe().await;
+    }
 
     #[tokio::test]
     async fn a_group_knows_of_a_panic_in_any_of_its_tasks() {
@@ -245,18 +152,5 @@ mod tests {
         let within = async { Ordered::spawn(async move { fails().await }).await.unwrap() };
         assert!(Arc::clone(&health).watch(within).await.is_err());
         assert!(!health.is_whole());
-    }
-
-    /// A task that has used up tokio's budget must still see a change.
-    #[tokio::test]
-    async fn a_change_is_seen_however_busy_its_task_is() {
-        let (sender, mut receiver) = OrderedWatch::channel(0);
-        for value in 1..2_000 {
-            sender.send(value).unwrap();
-            receiver.changed().await.unwrap();
-            assert_eq!(*receiver.borrow_and_update(), value);
-        }
-        drop(sender);
-        assert!(receiver.changed().await.is_err());
     }
 }

@@ -1,0 +1,66 @@
+//! tokio's channel, with each message in a box.
+//!
+//! A channel has room for 32 messages at least, and goes round in it. openraft's are large: in place, they would take
+//! 24 KB in each channel of each group, and each would be written to memory that is not in the CPU's cache.
+
+use openraft_rt::OptionalSend;
+use openraft_rt::mpsc::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};
+use tokio::sync::mpsc;
+
+pub struct BoxedMpsc;
+pub struct Sender<T>(mpsc::Sender<Box<T>>);
+pub struct WeakSender<T>(mpsc::WeakSender<Box<T>>);
+pub struct Receiver<T>(mpsc::Receiver<Box<T>>);
+
+impl<T> Clone for Sender<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> Clone for WeakSender<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl Mpsc for BoxedMpsc {
+    type Sender<T: OptionalSend> = Sender<T>;
+    type Receiver<T: OptionalSend> = Receiver<T>;
+    type WeakSender<T: OptionalSend> = WeakSender<T>;
+
+    fn channel<T: OptionalSend>(buffer: usize) -> (Sender<T>, Receiver<T>) {
+        let (sender, receiver) = mpsc::channel(buffer);
+        (Sender(sender), Receiver(receiver))
+    }
+}
+
+impl<T: OptionalSend> MpscSender<BoxedMpsc, T> for Sender<T> {
+    fn send(&self, message: T) -> impl Future<Output = Result<(), SendError<T>>> + OptionalSend {
+        let message = Box::new(message);
+        async move { self.0.send(message).await.map_err(|error| SendError(*error.0)) }
+    }
+
+    fn downgrade(&self) -> WeakSender<T> {
+        WeakSender(self.0.downgrade())
+    }
+}
+
+impl<T: OptionalSend> MpscWeakSender<BoxedMpsc, T> for WeakSender<T> {
+    fn upgrade(&self) -> Option<Sender<T>> {
+        self.0.upgrade().map(Sender)
+    }
+}
+
+impl<T: OptionalSend> MpscReceiver<T> for Receiver<T> {
+    async fn recv(&mut self) -> Option<T> {
+        self.0.recv().await.map(|message| *message)
+    }
+
+    fn try_recv(&mut self) -> Result<T, TryRecvError> {
+        self.0.try_recv().map(|message| *message).map_err(|error| match error {
+            mpsc::error::TryRecvError::Empty => TryRecvError::Empty,
+            mpsc::error::TryRecvError::Disconnected => TryRecvError::Disconnected,
+        })
+    }
+}

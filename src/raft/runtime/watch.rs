@@ -1,0 +1,154 @@
+//! A watch channel that wakes waiting tasks in order.
+//!
+//! tokio's spreads them over eight lists at random. So a simulation would not repeat itself, and each value would take
+//! eight locks: a core sends a dozen values for each entry.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
+use openraft_rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
+use openraft_rt::{OptionalSend, OptionalSync};
+use tokio::sync::Notify;
+
+pub struct OrderedWatch;
+
+struct Channel<T> {
+    /// A lock of `std`: openraft takes these in an order of its own, and a panic under one ends only its group.
+    value: RwLock<T>,
+    /// Raised under that lock.
+    version: AtomicU64,
+    is_closed: AtomicBool,
+    changes: Notify,
+}
+
+impl<T> Channel<T> {
+    fn read(&self) -> RwLockReadGuard<'_, T> {
+        self.value.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What all senders of a channel share. Dropping the last sender closes the channel.
+struct Source<T>(Arc<Channel<T>>);
+
+impl<T> Drop for Source<T> {
+    fn drop(&mut self) {
+        self.0.is_closed.store(true, Ordering::SeqCst);
+        self.0.changes.notify_waiters();
+    }
+}
+
+pub struct Sender<T>(Arc<Source<T>>);
+
+impl<T> Clone for Sender<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+pub struct Receiver<T> {
+    channel: Arc<Channel<T>>,
+    seen: u64,
+}
+
+impl<T> Clone for Receiver<T> {
+    fn clone(&self) -> Self {
+        Self { channel: Arc::clone(&self.channel), seen: self.seen }
+    }
+}
+
+impl Watch for OrderedWatch {
+    type Sender<T: OptionalSend + OptionalSync> = Sender<T>;
+    type Receiver<T: OptionalSend + OptionalSync> = Receiver<T>;
+    type Ref<'a, T: OptionalSend + 'a> = RwLockReadGuard<'a, T>;
+
+    fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
+        let channel = Arc::new(Channel {
+            value: init.into(),
+            version: 0.into(),
+            is_closed: false.into(),
+            changes: Notify::new(),
+        });
+        (Sender(Arc::new(Source(Arc::clone(&channel)))), Receiver { channel, seen: 0 })
+    }
+}
+
+impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> {
+    fn send(&self, mut value: T) -> Result<(), SendError<T>> {
+        let has_receivers = Arc::strong_count(&self.0.0) > 1;
+        if !has_receivers {
+            return Err(SendError(value));
+        }
+        self.send_if_modified(|old| {
+            std::mem::swap(old, &mut value);
+            true
+        });
+        Ok(())
+    }
+
+    fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
+        let channel = &self.0.0;
+        let mut value = channel.value.write().unwrap_or_else(PoisonError::into_inner);
+        if !modify(&mut value) {
+            return false;
+        }
+        channel.version.fetch_add(1, Ordering::SeqCst);
+        drop(value);
+        channel.changes.notify_waiters();
+        true
+    }
+
+    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
+        self.0.0.read()
+    }
+
+    fn subscribe(&self) -> Receiver<T> {
+        Receiver { channel: Arc::clone(&self.0.0), seen: self.0.0.version.load(Ordering::SeqCst) }
+    }
+}
+
+impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for Receiver<T> {
+    async fn changed(&mut self) -> Result<(), RecvError> {
+        loop {
+            // Made before the look, it gets each later `notify_waiters`, even if it is not polled yet.
+            let change = self.channel.changes.notified();
+            // Before the version: the last value is seen before the end is.
+            let is_closed = self.channel.is_closed.load(Ordering::SeqCst);
+            let version = self.channel.version.load(Ordering::SeqCst);
+            if std::mem::replace(&mut self.seen, version) != version {
+                return Ok(());
+            }
+            if is_closed {
+                return Err(RecvError(()));
+            }
+            change.await;
+        }
+    }
+
+    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
+        self.channel.read()
+    }
+
+    fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
+        let value = self.channel.read();
+        self.seen = self.channel.version.load(Ordering::SeqCst);
+        value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A task that has used up tokio's budget must still see a change.
+    #[tokio::test]
+    async fn a_change_is_seen_however_busy_its_task_is() {
+        let (sender, mut receiver) = OrderedWatch::channel(0);
+        for value in 1..2_000 {
+            sender.send(value).unwrap();
+            receiver.changed().await.unwrap();
+            assert_eq!(*receiver.borrow_and_update(), value);
+        }
+        drop(sender);
+        assert!(receiver.changed().await.is_err());
+    }
+}
