@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::ids::{LogId, Offset, RaftIndex};
 use crate::log::entry::{Body, EntrySummary, Point, RaftEntryKind, STAMP_BYTES, StampedEntry, StoredEntry, size_of};
@@ -27,6 +27,8 @@ pub(super) struct RecentEntry {
     raft_body: Option<(RaftEntryKind, Bytes)>,
     /// The batch without its stamped prefix, if it is kept.
     batch: Option<Bytes>,
+    /// The whole batch, once it was read: all followers get the same copy.
+    stamped: Option<Bytes>,
     at: Point,
     next: Point,
 }
@@ -49,12 +51,15 @@ impl EntryCache {
         let kept = self.keeps_batches && self.batch_bytes < BATCH_BYTES_MAX;
         let batch = entry.batch().filter(|_| kept);
         self.batch_bytes += batch.as_ref().map_or(0, Bytes::len);
-        let recent = RecentEntry { id: entry.id, header: entry.header, raft_body, batch, at, next };
+        let recent = RecentEntry { id: entry.id, header: entry.header, raft_body, batch, stamped: None, at, next };
         self.entries.push_back((Arc::clone(segment), recent));
     }
 
     fn let_batch_go(&mut self, at: usize) {
-        let batch = self.entries.get_mut(at).and_then(|(_, entry)| entry.batch.take());
+        let batch = self.entries.get_mut(at).and_then(|(_, entry)| {
+            entry.stamped = None;
+            entry.batch.take()
+        });
         self.batch_bytes -= batch.map_or(0, |batch| batch.len());
     }
 
@@ -107,7 +112,7 @@ impl EntryCache {
         self.keeps_batches = true;
         let skip = usize::try_from(range.start.0.checked_sub(self.entries.front()?.1.id.index.0)?).ok()?;
         let (mut found, mut left) = (Vec::new(), max_bytes);
-        for (_, entry) in self.entries.iter().skip(skip).take_while(|(_, entry)| entry.id.index < range.end) {
+        for (_, entry) in self.entries.iter_mut().skip(skip).take_while(|(_, entry)| entry.id.index < range.end) {
             let size = size_of(&entry.header);
             if !found.is_empty() && size > left {
                 break;
@@ -135,16 +140,15 @@ impl EntryCache {
 }
 
 impl RecentEntry {
-    fn body(&self) -> Option<Body> {
+    fn body(&mut self) -> Option<Body> {
         if let Some((kind, body)) = &self.raft_body {
             return Some(Body::Raft { kind: *kind, body: body.clone() });
         }
-        let rest = self.batch.as_ref()?;
-        let stamp = &self.header.encode()[..STAMP_BYTES];
-        let mut batch = BytesMut::with_capacity(STAMP_BYTES + rest.len());
-        batch.extend_from_slice(stamp);
-        batch.extend_from_slice(rest);
-        Some(Body::Records(batch.freeze()))
+        if self.stamped.is_none() {
+            let stamped = Bytes::from([&self.header.encode()[..STAMP_BYTES], self.batch.as_ref()?].concat());
+            (self.batch, self.stamped) = (Some(stamped.slice(STAMP_BYTES..)), Some(stamped));
+        }
+        self.stamped.clone().map(Body::Records)
     }
 
     fn summary(&self) -> EntrySummary {

@@ -106,6 +106,12 @@ impl Replica {
         marks
     }
 
+    /// The first offset that readers may still read, whether this replica serves or not.
+    #[must_use]
+    pub fn log_start(&self) -> Offset {
+        self.published.marks.get().log_start
+    }
+
     /// Returns the term in which this replica serves, if it does.
     #[must_use]
     pub fn term(&self) -> Option<Term> {

@@ -47,7 +47,12 @@ fn check_reserved(replica: &Replica, reserved: Result<(), LogError>) -> Result<(
 fn progress(replica: &Replica) -> ReplicaProgress {
     let state = replica.log().state();
     let term = if replica.flusher.is_dead() { None } else { replica.term_to_propose() };
-    ReplicaProgress { term, last: state.last, next_offset: state.log_end_offset, applied: replica.watermarks().applied }
+    ReplicaProgress {
+        term,
+        last: state.last,
+        next_offset: state.log_end_offset,
+        applied: replica.published.marks.get().applied,
+    }
 }
 
 /// Takes a step, and reserves room on the disk if the step lacks it. That must happen before Raft sees an entry: an

@@ -196,7 +196,7 @@ async fn submit(
         return known(failed(index, ErrorCode::NOT_ENOUGH_REPLICAS));
     }
     call.context.metrics.produced(u64::try_from(batch.len()).unwrap_or(u64::MAX));
-    let log_start = replica.watermarks().log_start;
+    let log_start = replica.log_start();
     let appended = replica.append_as(batch, header, admission).await;
     Outcome::Pending { id, append_time, log_start, needed, appended }
 }
