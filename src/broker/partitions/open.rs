@@ -42,6 +42,8 @@ pub(crate) const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
 /// How often a new partition's preferred leader stands for election: the other replicas may not be open at first.
 const FIRST_TRIES: u32 = 20;
+/// The first elections of more new partitions are left to the failure detector, which paces them.
+const FIRST_AT_ONCE: usize = 64;
 /// The pause before a replica that has lost records is reported again.
 const REPLACE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The pause before the controller's log is mended again.
@@ -263,7 +265,8 @@ enum NotOpened {
 impl Partitions {
     /// Opens a partition and adds it to the set, as open or offline. If the replica has lost acknowledged records that
     /// others have, the controller replaces it instead.
-    pub(crate) async fn open_partition(&self, id: PartitionId, wanted: Wanted) {
+    /// `count` partitions are opened together.
+    pub(crate) async fn open_partition(&self, id: PartitionId, wanted: Wanted, count: usize) {
         let replica = match self.try_open(id, &wanted).await {
             Ok(replica) => replica,
             Err(NotOpened::LostRecords) if wanted.is_shared => {
@@ -279,7 +282,9 @@ impl Partitions {
         // The replica may have been elected before it was in the set.
         self.node.tell_again(id);
         let is_new = replica.log().state().last.is_none_or(|last| last.index == RaftIndex(0));
-        if is_new && wanted.founders.first() == Some(&wanted.me) {
+        if is_new && count > FIRST_AT_ONCE {
+            self.node.set_new(id, count);
+        } else if is_new && wanted.founders.first() == Some(&wanted.me) {
             self.stand_first(id, &replica);
         }
     }

@@ -154,8 +154,9 @@ impl Partitions {
                 None => new.push((id, wanted)),
             }
         }
-        let opening =
-            futures::stream::iter(new).for_each_concurrent(OPENING_MAX, |(id, wanted)| self.open_partition(id, wanted));
+        let count = new.len();
+        let opening = futures::stream::iter(new)
+            .for_each_concurrent(OPENING_MAX, |(id, wanted)| self.open_partition(id, wanted, count));
         opening.await;
     }
 

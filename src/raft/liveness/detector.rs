@@ -23,6 +23,10 @@ pub(super) const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// In how many groups this broker stands at one look: their votes should be answered before it asks for more.
 pub(super) const ELECTIONS_AT_ONCE: usize = 16;
 
+/// How long the other voters leave a new group to its preferred leader, while they hear that broker, for each group that
+/// was made with it. Rivals would slow all of them down.
+const FIRST_LEADER_PATIENCE: Duration = Duration::from_millis(10);
+
 /// The vote of a replica here: its term, and the broker that it voted for.
 pub type Stand = (Term, BrokerId);
 
@@ -42,6 +46,8 @@ pub(super) struct Group {
     order: Vec<BrokerId>,
     /// While no broker claims the group: when this one stands for election, and how often it has.
     stands: Option<(Duration, u32)>,
+    /// How many groups were made together with it, if it is new.
+    made_with: u32,
     /// Votes that the replica here may have given and its core does not report yet: earlier claims are refused.
     pub(super) votes: Vec<Vote>,
 }
@@ -162,9 +168,16 @@ impl Liveness {
     ) {
         self.changes += 1;
         let votes = voted.map(|term| Vote { term, candidate: self.me }).into_iter().collect();
-        self.groups.insert(group, Group { voters, order, stands: None, votes });
+        self.groups.insert(group, Group { voters, order, stands: None, made_with: 0, votes });
         self.orphans.remove(&group);
         self.changed.insert(group);
+    }
+
+    /// Notes that a group was just made, as one of `count`, so that its preferred leader has time to be elected.
+    pub fn set_new(&mut self, group: PartitionId, count: usize) {
+        if let Some(state) = self.groups.get_mut(&group) {
+            state.made_with = u32::try_from(count).unwrap_or(u32::MAX);
+        }
     }
 
     /// Sets a group's voters.
@@ -501,6 +514,10 @@ impl Liveness {
         }
         let promised = self.peers.values().filter_map(|peer| peer.promised(group));
         let bound = promised.max().map_or(now, |promised| promised + PROMISE + TOGETHER);
+        let is_awaited =
+            |state: &&Group| state.order.first().and_then(|first| self.peers.get(first)).is_some_and(Peer::is_heard);
+        let new = self.groups.get(&group).filter(|_| !self.was_led(group)).filter(is_awaited);
+        let now = now + FIRST_LEADER_PATIENCE * new.map_or(0, |state| state.made_with);
         bound.max(self.started + PROMISE).max(now) + self.waits(group) + jitter(TOGETHER / 2, draw)
     }
 }

@@ -300,6 +300,11 @@ impl Node {
         self.refresh(group);
     }
 
+    /// See [`Liveness::set_new`].
+    pub fn set_new(&self, group: PartitionId, count: usize) {
+        self.liveness().set_new(group, count);
+    }
+
     /// Sets a group's voters.
     pub fn set_voters(&self, group: PartitionId, voters: &[BTreeSet<ReplicaId>]) {
         self.note_voters(group, voters);
