@@ -101,8 +101,13 @@ impl Parts {
         let waits = !held.is_empty();
         self.network.set_known(held);
         let raft = self.start(applier, led_term(before, self.me).is_some()).await?;
+        let started = tokio::time::Instant::now();
         // The core answers after it has published its first metrics.
         raft.with_raft_state(|_| ()).await?;
+        if !before.state.is_leader() && started.elapsed().is_zero() {
+            // It neither stands nor votes in the instant of its start, which lasts on a coarse or simulated clock.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         if waits {
             let is_there = |now: &Metrics| now.replication.is_none() || now.replication == before.replication;
             drop(raft.wait(Some(PROGRESS_PATIENCE)).metrics(is_there, "knows its followers").await);
