@@ -223,6 +223,12 @@ async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round) ->
             tracing::warn!(partition = %replica.id(), %error, "the active segment could not be ended");
         }
         replica.group().checkpoint().await;
+        if replica.watermarks().log_start.0 > 0 {
+            // A purge sees only checkpoints that are durable, and none follows until log start moves again.
+            let (done, synced) = tokio::sync::oneshot::channel();
+            partitions.journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
+            drop(tokio::time::timeout(STEP_PATIENCE, synced).await);
+        }
         replica.group().purge().await;
     }
     if round.full {
