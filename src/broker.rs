@@ -418,7 +418,11 @@ async fn open_data_dir(
             home.record(LifeState::Running, &boot_id)?;
         }
         // After the record: if a sync fails here, the next start has to know.
-        wal::replay(&disk, &journal, flaws).inspect_err(|_| drop(home.record_failure()))?;
+        wal::replay(&disk, &journal, flaws).inspect_err(|error| {
+            if !wal::is_full(error) {
+                drop(home.record_failure());
+            }
+        })?;
         Ok((Arc::new(home), journal, Arc::new(PageCacheTopics::read(disk)?)))
     })
     .await??;

@@ -28,6 +28,10 @@ pub const FORMAT_VERSION: u32 = Level::NEWEST.0;
 /// they would cut off what it has acknowledged.
 const WITH_WAL: u32 = 1000;
 
+/// What to do about an identity that is lost.
+const PUT_BACK: &str = "put back a copy of it; nothing else says which broker this is. Unless the last stop was clean, \
+                        add 1000 to a format_version below that, so that the write-ahead log is replayed";
+
 /// No file of this module is larger.
 const FILE_BYTES_MAX: usize = 64 << 10;
 const IDENTITY: &str = "identity.toml";
@@ -234,12 +238,9 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> Result<Inspected, IdentityError> {
             return Err(IdentityError::TooNew { found: identity.format_version });
         }
         Ok(Some(_)) => {}
-        Ok(None) => problems
-            .push(format!("{IDENTITY} is missing: put back a copy of it; nothing else says which broker this is")),
+        Ok(None) => problems.push(format!("{IDENTITY} is missing: {PUT_BACK}")),
         Err(IdentityError::Damaged { reason, .. }) => {
-            problems.push(format!(
-                "{IDENTITY} is damaged ({reason}): put back a copy of it; nothing else says which broker this is"
-            ));
+            problems.push(format!("{IDENTITY} is damaged ({reason}): {PUT_BACK}"));
         }
         Err(error) => return Err(error),
     }
@@ -449,7 +450,7 @@ pub fn replace(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(), Identity
 
 /// Returns whether the write-ahead log may have records.
 pub(super) fn uses_wal(disk: &Arc<dyn Disk>) -> Result<bool, IdentityError> {
-    Ok(read::<Identity>(disk, IDENTITY)?.is_some_and(|stored| stored.format_version > WITH_WAL))
+    Ok(read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "data" })?.format_version > WITH_WAL)
 }
 
 /// Records durably whether the write-ahead log may have records.
@@ -460,7 +461,11 @@ pub(super) fn note_wal(disk: &Arc<dyn Disk>, is_used: bool) -> Result<(), Identi
 /// Writes the identity even if it is the same: after kill -9, its name may be in the page cache only.
 fn change_format(disk: &Arc<dyn Disk>, change: impl FnOnce(u32) -> u32) -> Result<(), IdentityError> {
     let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "a running broker's data" })?;
-    write(disk, IDENTITY, &Identity { format_version: change(stored.format_version), ..stored })
+    write(disk, IDENTITY, &Identity { format_version: change(stored.format_version), ..stored })?;
+    // Keeps a block for the next change, which frees it first: a broker must start and stop on a full disk, too.
+    let spare = disk.open(&format!("{IDENTITY}.new"), Open::New);
+    drop(spare.and_then(|spare| spare.allocate(0, 1)));
+    Ok(())
 }
 
 const fn without_wal(format: u32) -> u32 {
@@ -568,5 +573,27 @@ mod tests {
         drop(raised);
         write(&disk, IDENTITY, &Identity { format_version: FORMAT_VERSION + 1, ..home.identity.clone() }).unwrap();
         assert!(matches!(open(disk, Level::FIRST), Err(IdentityError::TooNew { .. })), "as an older version would");
+    }
+
+    fn open_first(memory: &MemDisk) -> Result<DataDir, IdentityError> {
+        let founding = Founding::new_cluster("c".to_owned(), "d".to_owned(), Level::FIRST);
+        DataDir::open(Arc::new(memory.clone()), BrokerId(1), "", founding)
+    }
+
+    #[test]
+    fn the_format_keeps_older_versions_out_while_the_wal_is_used() -> Result<(), IdentityError> {
+        let mut memory = MemDisk::inline();
+        for (note, level, format) in [(true, 1, 1001), (true, 2, 1002), (true, 1, 1002), (false, 1, 2), (false, 2, 2)] {
+            let home = open_first(&memory)?;
+            home.note_wal(note)?;
+            home.raise(Level(level))?;
+            memory = memory.after_power_cut();
+            let home = open_first(&memory)?;
+            assert_eq!(read::<Identity>(&home.disk, IDENTITY)?.map(|it| it.format_version), Some(format));
+            assert_eq!((uses_wal(&home.disk)?, home.identity.format_version), (note, format % 1000));
+        }
+        open_first(&memory).and_then(|home| change_format(&home.disk, |_| WITH_WAL + FORMAT_VERSION + 1))?;
+        assert!(matches!(open_first(&memory), Err(IdentityError::TooNew { found }) if found == FORMAT_VERSION + 1));
+        Ok(())
     }
 }

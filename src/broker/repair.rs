@@ -110,8 +110,10 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairErr
     } else if inspected.life_is_damaged {
         report.problems.push("the record of the last life cannot be read; --apply puts it aside".to_owned());
     }
-    // Without the identity, nothing says whether the write-ahead log counts. That is among the problems.
-    if uses_wal(disk).unwrap_or(false) {
+    // Without the identity, nothing says whether the write-ahead log has what seems to be missing.
+    let has_wal = uses_wal(disk);
+    let wanted = &Wanted { apply: wanted.apply && has_wal.is_ok(), ..wanted.clone() };
+    if has_wal.unwrap_or(false) {
         let journal = Journal::open(Arc::clone(disk)).map_err(RepairError::Journal)?;
         let replayed = wal::replay(disk, &journal, Flaws::NONE)?;
         report.done.extend(replayed.damage.iter().map(|damage| format!("replayed the write-ahead log, but {damage}")));

@@ -35,12 +35,16 @@ pub(super) fn open(
     flaws: Flaws,
 ) -> Result<Option<Wal>, IdentityError> {
     let opened = Wal::open(Arc::clone(disk), file_bytes, epoch, flaws);
-    match opened {
-        Ok(wal) => identity::note_wal(disk, true).map(|()| Some(wal)),
-        Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+    let opened = opened.map_err(|source| IdentityError::Io { doing: "open the write-ahead log", source });
+    match opened.and_then(|wal| identity::note_wal(disk, true).map(|()| wal)) {
+        Err(error) if is_full(&error) => {
             tracing::warn!("the disk has no room for the write-ahead log: small writes are slower until a restart");
             Ok(None)
         }
-        Err(source) => Err(IdentityError::Io { doing: "open the write-ahead log", source }),
+        opened => opened.map(Some),
     }
+}
+
+pub(super) fn is_full(error: &IdentityError) -> bool {
+    matches!(error, IdentityError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
 }

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use tokio::time::Instant;
 
@@ -21,6 +21,10 @@ use crate::sync::Mutex;
 const FRAME_BYTES: u64 = 1 << 20;
 /// Frames that one job writes before it goes to the back of the disk's queue.
 const FRAMES_PER_JOB: u32 = 64;
+
+/// Under load, one in so many calls of [`SmallFlushes::tidy`] drains. Only a sync tells that the kernel could not write a
+/// segment's pages back, which it tries after half a minute.
+const DRAIN_EVERY: u32 = 30;
 
 /// A flush that has begun.
 pub(super) struct Flush<T> {
@@ -53,6 +57,7 @@ pub(super) struct SmallFlushes<L> {
     /// Whether a frame was written since the last [`SmallFlushes::tidy`].
     is_busy: AtomicBool,
     is_tidying: AtomicBool,
+    tidied: AtomicU32,
 }
 
 struct Queue<L> {
@@ -69,7 +74,16 @@ impl<L: DirtyLog> SmallFlushes<L> {
         die: Box<dyn Fn(String) + Send + Sync>,
     ) -> Arc<Self> {
         let queue = Mutex::new(Queue { logs: VecDeque::new(), running: false });
-        Arc::new(Self { wal, disk, metrics, die, queue, is_busy: false.into(), is_tidying: false.into() })
+        Arc::new(Self {
+            wal,
+            disk,
+            metrics,
+            die,
+            queue,
+            is_busy: false.into(),
+            is_tidying: false.into(),
+            tidied: 1.into(),
+        })
     }
 
     /// Queues a log for the next frame.
@@ -146,7 +160,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
         }
         self.offload(move |this| {
             this.wal.forget_removed();
-            if !is_busy {
+            if !is_busy || this.tidied.fetch_add(1, Ordering::Relaxed).is_multiple_of(DRAIN_EVERY) {
                 drop(this.or_die(Wal::drain));
             }
             this.is_tidying.store(false, Ordering::Relaxed);

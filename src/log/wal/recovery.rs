@@ -155,7 +155,8 @@ fn write_back(disk: &dyn Disk, path: &str, found: &Found, replayed: &mut Replaye
         // Its last record is damaged. Zeros in its place can be mended, while a log that ends too early is given up.
         file.set_len(end)?;
     }
-    file.sync().map(|()| true)
+    // A failed sync must not look like a full disk.
+    file.sync().map(|()| true).map_err(io::Error::other)
 }
 
 /// Whether a whole entry stands at a record's place that is not its first: an operator has put another file there.
