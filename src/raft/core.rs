@@ -7,8 +7,8 @@
 //! - Only a core that led when it was shut down is restored as the leader.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -31,20 +31,23 @@ pub(super) type Stopped = Fatal<TypeConfig>;
 /// How long a leader that wakes waits until its core knows what the followers hold. No other broker is asked for that.
 const PROGRESS_PATIENCE: Duration = Duration::from_secs(1);
 
-/// What each core of a replica is made of.
+/// What each core of a replica is made of. Its group owns these: they hold the node, which holds the [`Core`].
 pub(super) struct Parts {
     pub(super) me: ReplicaId,
     pub(super) store: LogStore,
     pub(super) network: GroupNetwork,
     pub(super) seed: u64,
     pub(super) health: Arc<Health>,
+    /// The applier of a replica that rests. Held while a core is shut down or started.
+    pub(super) parked: tokio::sync::Mutex<Option<Box<Applier>>>,
 }
 
 pub(super) struct Core {
-    parts: Parts,
+    parts: Weak<Parts>,
+    seed: u64,
+    health: Arc<Health>,
     state: RwLock<State>,
-    /// The applier of a replica that rests. Held while a core is shut down or started.
-    parked: tokio::sync::Mutex<Option<Box<Applier>>>,
+
     is_used: AtomicBool,
     /// Whether the applier is parked, for looks at thousands of replicas.
     is_resting: AtomicBool,
@@ -120,9 +123,14 @@ impl Parts {
 
 impl Core {
     /// Starts a replica's first core.
-    pub(super) async fn start(parts: Parts, applier: Applier, restores_leader: bool) -> Result<Arc<Self>, Stopped> {
+    pub(super) async fn start(
+        parts: &Arc<Parts>,
+        applier: Applier,
+        restores_leader: bool,
+    ) -> Result<Arc<Self>, Stopped> {
         let state = RwLock::new(State::Awake(Arc::new(parts.start(applier, restores_leader).await?)));
-        Ok(Arc::new(Self { parts, state, parked: None.into(), is_used: true.into(), is_resting: false.into() }))
+        let (seed, health, parts) = (parts.seed, Arc::clone(&parts.health), Arc::downgrade(parts));
+        Ok(Arc::new(Self { parts, seed, health, state, is_used: true.into(), is_resting: false.into() }))
     }
 
     /// Looks at the metrics, and wakes nothing. `look` takes no lock.
@@ -135,7 +143,7 @@ impl Core {
 
     /// Whether no task of a core has panicked.
     pub(super) fn is_whole(&self) -> bool {
-        self.parts.health.is_whole()
+        self.health.is_whole()
     }
 
     pub(super) fn is_resting(&self) -> bool {
@@ -162,8 +170,8 @@ impl Core {
         }
         // In a task of its own: a caller that stops waiting must not leave half a core.
         let this = Arc::clone(self);
-        let wake = async move { Runtime::scope(this.parts.seed, this.wake()).await };
-        tokio::spawn(Arc::clone(&self.parts.health).guard(wake)).await.unwrap_or(Err(Fatal::Stopped))
+        let wake = async move { Runtime::scope(this.seed, this.wake()).await };
+        tokio::spawn(Arc::clone(&self.health).guard(wake)).await.unwrap_or(Err(Fatal::Stopped))
     }
 
     /// Runs `work` on the core, with the group's own randomness.
@@ -172,25 +180,26 @@ impl Core {
         F: Future<Output = Result<T, Stopped>>,
     {
         let raft = self.awake().await?;
-        Runtime::scope(self.parts.seed, work(raft)).await
+        Runtime::scope(self.seed, work(raft)).await
     }
 
     async fn wake(&self) -> Result<Arc<Raft>, Stopped> {
-        let mut parked = self.parked.lock().await;
+        let parts = self.parts.upgrade().ok_or(Fatal::Stopped)?;
+        let mut parked = parts.parked.lock().await;
         if let Some(raft) = self.if_awake() {
             return Ok(raft);
         }
         self.is_resting.store(false, Ordering::Relaxed);
         let applier = parked.take().ok_or(Fatal::Stopped)?;
-        let resumed = self.parts.resume(*applier, &self.metrics(Metrics::clone)).await;
-        let raft = Arc::new(resumed.inspect_err(|error| self.failed(error))?);
+        let resumed = parts.resume(*applier, &self.metrics(Metrics::clone)).await;
+        let raft = Arc::new(resumed.inspect_err(|error| self.failed(&parts, error))?);
         *self.state.write() = State::Awake(Arc::clone(&raft));
         Ok(raft)
     }
 
     /// Shuts the core down if it is settled, and was not asked for since [`Core::take_used`]. Returns whether it did.
-    pub(super) async fn rest(&self) -> bool {
-        let mut parked = self.parked.lock().await;
+    pub(super) async fn rest(&self, parts: &Parts) -> bool {
+        let mut parked = parts.parked.lock().await;
         let Some((raft, before)) = self.take_if_settled() else { return false };
         // The core gets this after all that callers have sent it, which its metrics may not show yet.
         let now = raft.with_raft_state(|state| (state.vote_ref().leader_id, state.log_ids.last().map(|id| id.index())));
@@ -198,11 +207,11 @@ impl Core {
             *self.state.write() = State::Awake(raft);
             return false;
         }
-        match Runtime::scope(self.parts.seed, self.shut_down(raft, before)).await {
+        match Runtime::scope(self.seed, Self::shut_down(parts, raft, before)).await {
             Ok((applier, metrics)) => {
                 (*parked, *self.state.write()) = (Some(Box::new(applier)), State::Resting(Box::new(metrics)))
             }
-            Err(error) => self.failed(&error),
+            Err(error) => self.failed(parts, &error),
         }
         self.is_resting.store(parked.is_some(), Ordering::Relaxed);
         parked.is_some()
@@ -221,7 +230,7 @@ impl Core {
     }
 
     /// Returns the applier, and the metrics that stand for the core from now on.
-    async fn shut_down(&self, raft: Arc<Raft>, before: Metrics) -> Result<(Applier, Metrics), Stopped> {
+    async fn shut_down(parts: &Parts, raft: Arc<Raft>, before: Metrics) -> Result<(Applier, Metrics), Stopped> {
         let returned = raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.when_dropped()))).await?;
         drop(raft.shutdown().await);
         let last = raft.metrics().borrow_watched().clone();
@@ -231,17 +240,17 @@ impl Core {
         drop(raft);
         let applier = returned.await.map_err(|_| Fatal::Stopped)?;
         // The next core takes all of the log for flushed.
-        self.parts.store.await_flushed().await.map_err(|_| Fatal::Stopped)?;
+        parts.store.await_flushed().await.map_err(|_| Fatal::Stopped)?;
         // A late answer may have told the core of a later term, or elected it. It then wakes as after a restart.
         let leads = before.state.is_leader() && last.current_term == before.current_term && last.vote == before.vote;
         let (state, replication) =
             if leads { (ServerState::Leader, before.replication) } else { (ServerState::Follower, None) };
-        let vote = self.parts.store.stored_vote().map_err(|_| Fatal::Stopped)?.unwrap_or(last.vote);
+        let vote = parts.store.stored_vote().map_err(|_| Fatal::Stopped)?.unwrap_or(last.vote);
         Ok((applier, Metrics { running_state: Ok(()), state, replication, vote, ..last }))
     }
 
-    fn failed(&self, error: &Stopped) {
-        tracing::error!(partition = %self.parts.store.id(), %error, "a replica could not rest, or wake");
+    fn failed(&self, parts: &Parts, error: &Stopped) {
+        tracing::error!(partition = %parts.store.id(), %error, "a replica could not rest, or wake");
         self.end_at_rest();
     }
 
@@ -252,8 +261,8 @@ impl Core {
     }
 
     /// Has the applier [capture a checkpoint](Applier::checkpoint). That neither wakes the core nor keeps it awake.
-    pub(super) async fn checkpoint(&self) {
-        let raft = match &mut *self.parked.lock().await {
+    pub(super) async fn checkpoint(&self, parts: &Parts) {
+        let raft = match &mut *parts.parked.lock().await {
             Some(applier) => return applier.checkpoint(),
             None => self.if_awake(),
         };
@@ -263,16 +272,16 @@ impl Core {
             Box::pin(std::future::ready(()))
         });
         // A stopped core has nothing left to describe: its log is recovered at the next start.
-        drop(Runtime::scope(self.parts.seed, checkpoint).await);
+        drop(Runtime::scope(self.seed, checkpoint).await);
     }
 
     /// Shuts the core down for good.
-    pub(super) async fn stop(&self) {
-        let mut parked = self.parked.lock().await;
+    pub(super) async fn stop(&self, parts: &Parts) {
+        let mut parked = parts.parked.lock().await;
         *parked = None;
         self.is_resting.store(false, Ordering::Relaxed);
         match self.if_awake() {
-            Some(raft) => drop(Runtime::scope(self.parts.seed, raft.shutdown()).await),
+            Some(raft) => drop(Runtime::scope(self.seed, raft.shutdown()).await),
             None => self.end_at_rest(),
         }
     }

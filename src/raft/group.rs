@@ -163,6 +163,7 @@ pub struct Group {
     id: PartitionId,
     me: ReplicaId,
     core: Arc<Core>,
+    parts: Arc<Parts>,
     log: Arc<Log>,
     flusher: Arc<LogFlusher>,
     machine: Arc<dyn SharedMachine>,
@@ -250,10 +251,10 @@ impl Group {
         })?;
         let network = GroupNetwork::new(Arc::clone(config.node.peers()), config.node, id);
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
-        let parts = Parts { me, store, network, seed, health: Arc::default() };
-        let core = Core::start(parts, applier, flaws.has(Flaw::LeaderRestored)).await;
+        let parts = Arc::new(Parts { me, store, network, seed, health: Arc::default(), parked: None.into() });
+        let core = Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored)).await;
         let core = core.map_err(|error| StartError::Core(error.to_string()))?;
-        Ok(Self { id, me, core, log, flusher, machine, voters, order, voted, seed })
+        Ok(Self { id, me, core, parts, log, flusher, machine, voters, order, voted, seed })
     }
 
     /// This replica, as its peers reach it.
@@ -284,7 +285,7 @@ impl Group {
     /// Lets the core rest, unless it has work left or was needed since [`Group::take_used`]. Returns whether it does.
     /// Not to be cancelled while the group is in use, nor called on a leader that was asked to [hand over](Group::transfer).
     pub async fn rest(&self) -> bool {
-        let rests = self.core.rest().await;
+        let rests = self.core.rest(&self.parts).await;
         if rests {
             self.log.shrink();
         }
@@ -495,7 +496,7 @@ impl Group {
     /// Captures a checkpoint if anything was applied since the last one, and waits until the journal has it. A
     /// machine whose state is larger than what a restart would read back gets none.
     pub async fn checkpoint(&self) {
-        self.core.checkpoint().await;
+        self.core.checkpoint(&self.parts).await;
     }
 
     /// Lets openraft purge the log: up to log start, or up to the newest checkpoint for [`Snapshots::Latest`].
@@ -513,6 +514,6 @@ impl Group {
 
     /// Stops the group's tasks. Appended entries stay. Proposals that are not applied yet get an error.
     pub async fn stop(&self) {
-        self.core.stop().await;
+        self.core.stop(&self.parts).await;
     }
 }
