@@ -100,10 +100,7 @@ pub struct Metrics {
     /// Batches that an idempotent producer sent again and that were answered with their first offset.
     pub produce_duplicate_batches: Counter,
     fetch_bytes: Counter,
-    flush_duration: Histogram,
-    flush_bytes: Histogram,
-    wal_syncs: Counter,
-    wal_bytes: Counter,
+    flushes: Flushes,
     /// How often the start of a partition's log moved: retention and DeleteRecords.
     pub log_start_moves: Counter,
     /// Writes refused because the disk had no room.
@@ -126,6 +123,28 @@ pub struct Metrics {
     groups: Arc<groups::Groups>,
     cluster: Arc<cluster::Cluster>,
     transactions: Arc<transactions::Transactions>,
+}
+
+/// What is counted of syncs.
+#[derive(Debug)]
+struct Flushes {
+    duration: Histogram,
+    bytes: Histogram,
+    wal_syncs: Counter,
+    wal_bytes: Counter,
+}
+
+impl Flushes {
+    fn new(registry: &mut Registry) -> Self {
+        let log = registry.sub_registry_with_prefix("log");
+        let (duration, bytes) = (Histogram::of_seconds(), Histogram::of_bytes());
+        log.register_with_unit("flush_duration", "Syncs of a log to its device", Unit::Seconds, duration.clone());
+        log.register_with_unit("flush_size", "Bytes made durable by one flush", Unit::Bytes, bytes.clone());
+        let wal = registry.sub_registry_with_prefix("wal");
+        let wal_syncs = counter(wal, "syncs", "Syncs of the write-ahead log");
+        let wal_bytes = counter(wal, "bytes", "Bytes of entries that the write-ahead log made durable");
+        Self { duration, bytes, wal_syncs, wal_bytes }
+    }
 }
 
 impl Metrics {
@@ -151,10 +170,8 @@ impl Metrics {
         let fetch = registry.sub_registry_with_prefix("fetch");
         let fetch_bytes = bytes(fetch, "records", "Bytes of record batches given to consumers");
 
+        let flushes = Flushes::new(&mut registry);
         let log = registry.sub_registry_with_prefix("log");
-        let (flush_duration, flush_bytes) = (Histogram::of_seconds(), Histogram::of_bytes());
-        log.register_with_unit("flush_duration", "Syncs of a log to its device", Unit::Seconds, flush_duration.clone());
-        log.register_with_unit("flush_size", "Bytes made durable by one flush", Unit::Bytes, flush_bytes.clone());
         let log_start_moves = counter(log, "start_moves", "Moves of a log's start by retention or DeleteRecords");
         let storage_full = counter(log, "storage_full", "Writes refused because the disk had no room");
         let corrupt_ranges = counter(log, "corrupt_ranges", "Damaged ranges found");
@@ -163,9 +180,6 @@ impl Metrics {
         let scrubbed_bytes = bytes(log, "scrubbed", "Bytes read in the background to find damage");
         let what = "Entries damaged on the device and whole in memory, written again";
         let rewritten_entries = counter(log, "rewritten_entries", what);
-        let wal = registry.sub_registry_with_prefix("wal");
-        let wal_syncs = counter(wal, "syncs", "Syncs of the write-ahead log");
-        let wal_bytes = counter(wal, "bytes", "Bytes of entries that the write-ahead log made durable");
 
         let partitions = registry.sub_registry_with_prefix("partitions");
         let partitions_resting = gauge(partitions, "resting", "Served partitions whose Raft core rests");
@@ -188,10 +202,7 @@ impl Metrics {
             produce_bytes,
             produce_duplicate_batches,
             fetch_bytes,
-            flush_duration,
-            flush_bytes,
-            wal_syncs,
-            wal_bytes,
+            flushes,
             partitions_resting,
             log_start_moves,
             storage_full,
@@ -265,15 +276,15 @@ impl Metrics {
 
     /// Counts a flush, with its duration and the bytes that it made durable.
     pub fn flushed(&self, took: Duration, bytes: u64) {
-        self.flush_duration.observe_duration(took);
-        self.flush_bytes.observe(bytes);
+        self.flushes.duration.observe_duration(took);
+        self.flushes.bytes.observe(bytes);
     }
 
     /// Counts a flush of several logs through the write-ahead log.
     pub fn flushed_to_wal(&self, took: Duration, bytes: u64) {
         self.flushed(took, bytes);
-        self.wal_syncs.inc();
-        self.wal_bytes.inc_by(bytes);
+        self.flushes.wal_syncs.inc();
+        self.flushes.wal_bytes.inc_by(bytes);
     }
 
     /// Counts partitions that were compared with what the cluster has decided about them.

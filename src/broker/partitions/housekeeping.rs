@@ -15,7 +15,7 @@ use super::state::Partitions;
 use crate::broker::retry::STEP_PATIENCE;
 use crate::broker::tasks::stopped;
 use crate::controller::ControllerHandle;
-use crate::ids::TopicId;
+use crate::ids::{PartitionId, TopicId};
 use crate::log::disk::Lane;
 use crate::log::retention::{NewLogStart, RetentionRules};
 use crate::machine::controller::Scope;
@@ -73,27 +73,8 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
         round = (round + u32::from(second)) % TIME_ROUND;
         let look = Round { full: second && round.is_multiple_of(FULL_ROUND), by_time: second && round == 0 };
         let checkpoint = look.full || checkpoint_is_due;
-        let mut looked_at = Vec::new();
-        // Nothing changes in a partition that rests, but its configs and the age of its records.
-        let is_due = |replica: &Replica| {
-            look.by_time
-                || replica.is_touched()
-                || busy.contains(&replica.id())
-                || (checkpoint && !replica.group().is_resting())
-        };
-        for replica in partitions.replicas.open_where(is_due) {
-            let touched = replica.take_touched();
-            let was_busy = second && busy.remove(&replica.id());
-            if touched {
-                has_marks = true;
-                busy.insert(replica.id());
-            }
-            // A partition that has just become idle gets a checkpoint: even after a crash, nothing has to be read back.
-            let checkpoint = checkpoint || (was_busy && !touched);
-            if touched || look.full || checkpoint {
-                looked_at.push(Turn { replica, touched, checkpoint });
-            }
-        }
+        let looked_at = turns_due(&partitions, &mut busy, look, (second, checkpoint));
+        has_marks |= looked_at.iter().any(|turn| turn.touched);
         // Each turn waits for its partition's own tasks: one after another, a thousand busy ones would take seconds.
         let turns =
             futures::stream::iter(looked_at).map(|turn| turn.run(&partitions, look)).buffer_unordered(TURNS_AT_ONCE);
@@ -123,6 +104,36 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
             partitions.forget_offsets(&mut compared, round.is_multiple_of(OFFSETS_ROUND)).await;
         }
     }
+}
+
+/// Returns the work of a round, and notes which partitions are `busy`. With `checkpoint`, all that are awake get one.
+fn turns_due(
+    partitions: &Partitions,
+    busy: &mut BTreeSet<PartitionId>,
+    look: Round,
+    (second, checkpoint): (bool, bool),
+) -> Vec<Turn> {
+    let mut looked_at = Vec::new();
+    // Nothing changes in a partition that rests, but its configs and the age of its records.
+    let is_due = |replica: &Replica| {
+        look.by_time
+            || replica.is_touched()
+            || busy.contains(&replica.id())
+            || (checkpoint && !replica.group().is_resting())
+    };
+    for replica in partitions.replicas.open_where(is_due) {
+        let touched = replica.take_touched();
+        let was_busy = second && busy.remove(&replica.id());
+        if touched {
+            busy.insert(replica.id());
+        }
+        // A partition that has just become idle gets a checkpoint: even after a crash, nothing has to be read back.
+        let checkpoint = checkpoint || (was_busy && !touched);
+        if touched || look.full || checkpoint {
+            looked_at.push(Turn { replica, touched, checkpoint });
+        }
+    }
+    looked_at
 }
 
 impl Partitions {
