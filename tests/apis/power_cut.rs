@@ -131,7 +131,8 @@ fn a_page_cache_replica_is_another_one_after_a_failed_sync_whether_the_disk_take
         let after = [cached, durable].map(|id| server.incarnation(id));
         assert!(after[0] > before[0], "the page-cache replica was replaced; the device is dead: {is_dead}");
         assert_eq!(after[1], before[1], "the durable one has forgotten nothing");
-        assert_eq!(read_all(&mut server.connect(), durable), RECORDS);
+        // The sync that failed was the write-ahead log's: the record without an answer is still in its segment.
+        assert_eq!(read_all(&mut server.connect(), durable), RECORDS + 1);
     }
 }
 

@@ -163,6 +163,7 @@ fn the_controllers_log_is_not_cut_open_behind_its_checkpoint() {
     // The broker is killed: only its log tells of the topic's creation.
     let disk = disk.crash_process();
     std::mem::forget(server);
+    assert!(run(&disk, &Wanted::default()).unwrap().damaged.is_empty(), "this replays the write-ahead log");
     let path = log_of(&disk, TopicId::CONTROLLER);
     disk.flip_bit(&path, 40, 1).unwrap();
     let before = disk.ops();

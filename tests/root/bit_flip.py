@@ -180,6 +180,12 @@ def the_only_copy_is_damaged(context: Context) -> None:
         flip(segments(broker.data_dir), IN_WAL, SMALL_BYTES)
     said = len(broker.log())
     broker.start()
-    read_all(broker, IN_WAL, SMALL_BYTES)
-    require_reported(broker, said, max(segments(broker.data_dir), key=lambda path: path.stat().st_size))
-    print(f"power cut, {file.name} at {position}: reported, and all else is served", flush=True)
+    segment = max(segments(broker.data_dir), key=lambda path: path.stat().st_size)
+    with Wire(broker.bootstrap) as wire:
+        # Without the entry's header the partition is offline, unless a checkpoint lies behind it.
+        code, _, data = wire.fetch(TOPIC, 0, IN_WAL, max_bytes=1)
+        assert code and not data, f"the damaged offset answers {code} with {len(data)} bytes"
+    require_reported(broker, said, segment)
+    broker.stop()
+    repair_takes_the_range_out(broker, broker.data_dir, segment, IN_WAL)
+    print(f"power cut, {file.name} at {position}: reported, and all else is served after a repair", flush=True)
