@@ -256,7 +256,8 @@ def late_offsets(protocol: str, rig: Rig) -> None:
     zombie, hold, committing = cut_off(copy, Phase(Api.TxnOffsetCommit))
     copy.copy(copy.join("second"), 1, 2)
     hold.deliver()
-    refused("the commit of a former member", committing, "member")
+    # It may have joined again by now, with its old id.
+    refused("the commit of a former member", committing, "member|generation")
     zombie.call("abort")
     copy.has_copied(3)
 
