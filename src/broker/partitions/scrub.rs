@@ -20,6 +20,8 @@ use crate::replica::ReplicaSet;
 const BEGIN_AFTER: Duration = Duration::from_secs(5);
 /// The shortest time between two rounds, so that small logs are not read all the time.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// The same for each log, so that thousands of small ones do not keep an idle broker busy.
+const AGAIN_AFTER_EACH: Duration = Duration::from_millis(250);
 const STEP_BYTES: u64 = 256 << 10;
 /// A step counts as so many bytes at least: it opens a file and waits for the device, however little it reads.
 const STEP_BYTES_MIN: u64 = 64 << 10;
@@ -58,7 +60,8 @@ impl Scrub {
                 let end = self.scrub_log(id, ended.get(&id).copied()).await;
                 ends.extend(end.map(|end| (id, end)));
             }
-            sleep_until(began + AGAIN_AFTER).await;
+            let count = u32::try_from(ends.len()).unwrap_or(u32::MAX);
+            sleep_until(began + AGAIN_AFTER.max(AGAIN_AFTER_EACH * count)).await;
         }
     }
 
