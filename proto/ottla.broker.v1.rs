@@ -252,6 +252,9 @@ pub struct SnapshotHead {
     /// CRC-32C of the data of all chunks.
     #[prost(uint32, tag = "4")]
     pub crc: u32,
+    /// The records before the snapshot are in the leader's cleaned segments: the replica needs them before it installs it.
+    #[prost(bool, tag = "5")]
+    pub is_cleaned: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotReply {
@@ -279,6 +282,35 @@ pub struct LendReply {
     /// The bytes of whole entries, one behind the other, from the first on. Each has its own CRC.
     #[prost(bytes = "bytes", tag = "1")]
     pub entries: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LendCleanedRequest {
+    /// The lender.
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<Target>,
+    /// The first offset, and the one behind the last. Nothing is lent if they are equal, or the lender has cleaned less.
+    #[prost(int64, tag = "2")]
+    pub first: i64,
+    #[prost(int64, tag = "3")]
+    pub end: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LendCleanedReply {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub entries: ::prost::bytes::Bytes,
+    /// CRC-32C of `entries`: their own do not cover offsets and epochs.
+    #[prost(uint32, tag = "2")]
+    pub crc: u32,
+    /// The offset to ask for next.
+    #[prost(int64, tag = "3")]
+    pub next: i64,
+    #[prost(bool, tag = "4")]
+    pub ends_segment: bool,
+    /// The lender's cleaned end and horizon.
+    #[prost(int64, tag = "5")]
+    pub end: i64,
+    #[prost(int64, tag = "6")]
+    pub horizon: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndRequest {
@@ -911,6 +943,31 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("ottla.broker.v1.Replication", "Lend"));
             self.inner.unary(req, path, codec).await
         }
+        /// Entries of a replica's cleaned segments, and how far it has cleaned. From level 3 on.
+        pub async fn lend_cleaned(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LendCleanedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LendCleanedReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Replication/LendCleaned",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.broker.v1.Replication", "LendCleaned"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Where a group's log ends, and what it holds, for those that are left of a group whose majority was given up.
         pub async fn end(
             &mut self,
@@ -975,6 +1032,14 @@ pub mod replication_server {
             &self,
             request: tonic::Request<super::LendRequest>,
         ) -> std::result::Result<tonic::Response<super::LendReply>, tonic::Status>;
+        /// Entries of a replica's cleaned segments, and how far it has cleaned. From level 3 on.
+        async fn lend_cleaned(
+            &self,
+            request: tonic::Request<super::LendCleanedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LendCleanedReply>,
+            tonic::Status,
+        >;
         /// Where a group's log ends, and what it holds, for those that are left of a group whose majority was given up.
         async fn end(
             &self,
@@ -1222,6 +1287,51 @@ pub mod replication_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LendSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Replication/LendCleaned" => {
+                    #[allow(non_camel_case_types)]
+                    struct LendCleanedSvc<T: Replication>(pub Arc<T>);
+                    impl<
+                        T: Replication,
+                    > tonic::server::UnaryService<super::LendCleanedRequest>
+                    for LendCleanedSvc<T> {
+                        type Response = super::LendCleanedReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LendCleanedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replication>::lend_cleaned(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LendCleanedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

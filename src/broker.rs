@@ -1,6 +1,7 @@
 //! A whole broker, built from a configuration and an environment. Production, tests and the simulation start it alike.
 
 mod cluster_metrics;
+mod compaction;
 mod data_dir_watch;
 mod env;
 mod error;
@@ -232,6 +233,7 @@ impl Parts {
             replica_repair,
             ended: Arc::default(),
             wake_housekeeping: Arc::default(),
+            compaction_due: Default::default(),
             metrics,
             random: Mutex::new(random),
             tasks,
@@ -263,6 +265,9 @@ impl Parts {
         tasks.spawn(partitions::reconcile::run(Arc::clone(partitions), reconciled, stopping.clone()));
         tasks.spawn(partitions::housekeeping::run(Arc::clone(partitions), idle, stopping.clone()));
         tasks.spawn(partitions::rest::run(Arc::clone(partitions), tuning.rest_after, stopping.clone()));
+        let cleaner = compaction::cleaner::Cleaner::new(partitions, config);
+        tasks.spawn(compaction::rounds::run(Arc::clone(&cleaner), tuning, stopping.clone()));
+        tasks.spawn(cleaner.run(stopping.clone()));
         let repair = Arc::clone(&partitions.replica_repair);
         let (controller, replicas) = (Arc::clone(controller), Arc::clone(replicas));
         let scrub = partitions::scrub::Scrub {

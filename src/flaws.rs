@@ -67,6 +67,22 @@ pub enum Flaw {
     WalOvertakes,
     /// A replay writes records from before a truncation into the file that has superseded theirs.
     WalOverTruncation,
+    /// The cleaner takes aborted records for committed ones.
+    CleanerKeepsAborted,
+    /// The cleaner removes damaged batches.
+    CleanerSkipsDamage,
+    /// The cleaner drops tombstones above the horizon.
+    TombstoneDroppedEarly,
+    /// The cleaner drops a marker whose transaction has records left.
+    MarkerDroppedEarly,
+    /// A cleaned segment is swapped in before its bytes are synced.
+    CleanedBytesUnsynced,
+    /// A cleaned segment is swapped in before its name is synced.
+    CleanedNameUnsynced,
+    /// A follower installs a snapshot without copying the leader's cleaned segments.
+    SnapshotWithoutCleaned,
+    /// Readers of cleaned segments are told of transactions that were aborted there.
+    AbortsToldOfCleaned,
 }
 
 /// The bug that is planted in a broker, if any.

@@ -5,10 +5,12 @@
 //! Names of groups and topics are labels only in [`GroupFigures`], which are bounded where they are counted.
 
 mod cluster;
+mod compaction;
 mod groups;
 mod transactions;
 
 pub use cluster::{ClusterFigures, Lag};
+pub use compaction::{CompactionFigures, CompactionMetrics};
 pub use groups::{GroupFigures, GroupPosition};
 pub use transactions::TransactionFigures;
 
@@ -120,6 +122,8 @@ pub struct Metrics {
     /// Partitions of this broker that are not served, since their log or replica has failed.
     pub partitions_offline: Gauge,
     partitions_compared: Counter,
+    /// What is counted of compaction.
+    pub compaction: CompactionMetrics,
     groups: Arc<groups::Groups>,
     cluster: Arc<cluster::Cluster>,
     transactions: Arc<transactions::Transactions>,
@@ -187,12 +191,7 @@ impl Metrics {
         let partitions_offline = gauge(partitions, "offline", "Partitions of this broker that are not served");
         let what = "Comparisons of a partition with what the cluster has decided about it";
         let partitions_compared = counter(partitions, "compared", what);
-        let groups = collector(&mut registry);
-        let cluster = collector(&mut registry);
-        let transactions = collector(&mut registry);
-
         Self {
-            registry,
             apis,
             connections_open,
             connections_refused,
@@ -213,9 +212,11 @@ impl Metrics {
             partitions_online,
             partitions_offline,
             partitions_compared,
-            groups,
-            cluster,
-            transactions,
+            compaction: CompactionMetrics::register(&mut registry),
+            groups: collector(&mut registry),
+            cluster: collector(&mut registry),
+            transactions: collector(&mut registry),
+            registry,
         }
     }
 

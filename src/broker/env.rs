@@ -41,10 +41,19 @@ pub struct Tuning {
     pub wal_file_bytes: u64,
     /// For how long a partition is idle before its Raft core rests.
     pub rest_after: Duration,
+    /// The time between two rounds of compaction; not 0.
+    pub compaction_round: Duration,
+    /// For how long a replica that has cleaned keeps its Raft log for others that have not.
+    pub cut_patience: Duration,
 }
 
 impl Default for Tuning {
     fn default() -> Self {
-        Self { wal_file_bytes: wal::FILE_BYTES, rest_after: Duration::from_secs(60) }
+        Self {
+            wal_file_bytes: wal::FILE_BYTES,
+            rest_after: Duration::from_secs(60),
+            compaction_round: Duration::from_secs(1),
+            cut_patience: Duration::from_secs(600),
+        }
     }
 }

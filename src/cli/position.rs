@@ -20,9 +20,9 @@ pub enum Position {
     End,
     /// This offset.
     Offset(i64),
-    /// This many records after the start.
+    /// This many offsets after the start.
     AfterStart(i64),
-    /// This many records before the end.
+    /// This many offsets before the end.
     BeforeEnd(i64),
     /// The first record of this time or later, in milliseconds since the epoch; the end if there is none.
     Time(i64),

@@ -37,6 +37,8 @@ pub struct Config {
     pub groups: Groups,
     /// Transactions.
     pub transactions: Transactions,
+    /// What the cleaner of compacted topics may take.
+    pub compaction: Compaction,
     /// What clients may take from this broker.
     pub limits: Limits,
     /// What the broker says on stderr.
@@ -171,6 +173,15 @@ pub struct Transactions {
     pub verify_partitions: bool,
 }
 
+/// `[compaction]`
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Compaction {
+    /// Memory for the keys of one pass. Kafka's `log.cleaner.dedupe.buffer.size`.
+    pub memory_bytes: u64,
+    /// Bytes read and written each second; 0: no such limit. Kafka's `log.cleaner.io.max.bytes.per.second`.
+    pub bytes_per_second: u64,
+}
+
 /// `[limits]`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -284,6 +295,12 @@ impl Default for Transactions {
     }
 }
 
+impl Default for Compaction {
+    fn default() -> Self {
+        Self { memory_bytes: 128 << 20, bytes_per_second: 0 }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
@@ -328,7 +345,7 @@ const fn key(
 }
 
 /// The most keys that an operator can be expected to know.
-const KEYS_MAX: usize = 40;
+const KEYS_MAX: usize = 42;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// A frame's length is a signed integer of four bytes.
@@ -383,6 +400,8 @@ const KEYS: &[Key] = &[
     }),
     key("transactions", "timeout_max_ms", |c, v| v.number(1, i32::MAX).map(|n| c.transactions.timeout_max_ms = n)),
     key("transactions", "verify_partitions", |c, v| v.boolean().map(|yes| c.transactions.verify_partitions = yes)),
+    key("compaction", "memory_bytes", |c, v| v.number(1 << 20, 1 << 36).map(|n| c.compaction.memory_bytes = n)),
+    key("compaction", "bytes_per_second", |c, v| v.number(0, 1 << 50).map(|n| c.compaction.bytes_per_second = n)),
     key("limits", "connections", |c, v| v.number(1, 1_000_000).map(|n| c.limits.connections = n)),
     key("limits", "request_bytes", |c, v| {
         v.number(REQUEST_BYTES_MIN, FRAME_BYTES_MAX).and_then(check_request_bytes).map(|n| c.limits.request_bytes = n)

@@ -297,6 +297,7 @@ impl Log {
             if let Err(error) = sealed.file.set_len(end) {
                 return Err(self.stop(error));
             }
+            sealed.file.close_when_idle();
             self.write_index_later(&sealed);
         }
         Ok(segment)

@@ -17,13 +17,14 @@ impl BackgroundJobs {
     /// Runs a job later, unless the log ends before: files of the same names may then be another replica's.
     pub(super) fn later(self: &Arc<Self>, disk: &Arc<dyn Disk>, chore: impl FnOnce() + Send + 'static) {
         let background = Arc::clone(self);
-        let job = move || {
-            let has_ended = background.has_ended.lock();
-            if !*has_ended {
-                chore();
-            }
-        };
+        let job = move || background.now(chore).unwrap_or_default();
         disk.offload(Lane::Background, Box::new(job));
+    }
+
+    /// Runs a job on this thread, unless the log has ended.
+    pub(super) fn now<T>(&self, job: impl FnOnce() -> T) -> Option<T> {
+        let has_ended = self.has_ended.lock();
+        (!*has_ended).then(job)
     }
 
     /// Ends the background jobs. Blocks until the present one is done.

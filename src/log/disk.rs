@@ -118,6 +118,9 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// call unless a test asked for that. Queues are unbounded: callers limit their waiting jobs (one flush per
     /// partition, one read per connection).
     fn offload(&self, lane: Lane, job: Job);
+
+    /// Closes the descriptors of files that [allow it](DiskFile::close_when_idle), and were not used since the last call.
+    fn close_idle(&self) {}
 }
 
 /// An open file. See the module's documentation for what is durable when.
@@ -157,4 +160,7 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     fn sync(&self) -> io::Result<()>;
     /// Keeps the descriptor open where idle ones are closed, for a file that the broker cannot go on without.
     fn keep_open(&self) {}
+
+    /// Lets [`Disk::close_idle`] close the descriptor, for a file that is not appended to any more.
+    fn close_when_idle(&self) {}
 }

@@ -119,6 +119,11 @@ impl EpochTable {
         after.checked_sub(1).map(|at| self.0[at].term)
     }
 
+    /// The first entry of the term that holds `offset`; 0 if the table does not reach back to it.
+    pub(super) fn start_of(&self, offset: Offset) -> RaftIndex {
+        self.0.iter().rev().find(|start| start.offset <= offset).map_or(RaftIndex(0), |start| start.index)
+    }
+
     /// For a consumer that last saw `term`: the largest known term at or below it, and where its offsets end. If all
     /// known terms are higher, `term` itself and the first known offset. `None` if `term` is higher than all.
     #[must_use]

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::checkpoint::{Checkpoint, FlushedPoint};
+use super::cleaned::manifest::Manifest;
 use super::disk::{Disk, Lane};
 use super::journal::file::{JournalFile, failed_before};
 use super::journal::frame::{Change, Record};
@@ -174,6 +175,11 @@ impl Journal {
     ) {
         self.queue().sizes.insert(id, sizes);
         self.put_checkpoint(id, checkpoint, done);
+    }
+
+    /// Remembers a log's cleaned segments, which are durable.
+    pub(super) fn put_cleaned(self: &Arc<Self>, id: PartitionId, manifest: Manifest, done: Done) {
+        self.put(id, Change::Cleaned(Arc::new(manifest)), done);
     }
 
     /// Forgets a group and all of its values. Later values are not taken until its log is opened again.

@@ -6,6 +6,7 @@
 //! - [`disk`]: the trait for file access. [`mmap`] is the real disk, [`mem_disk`] that of tests and the simulation.
 //! - [`journal`]: `raft.journal`, one for each data directory. [`wal`]: its write-ahead log, for small writes.
 //! - [`Log`]: one partition's log; [`Log::open`] recovers it. [`entry`]: its format. [`retention`]: what to delete.
+//! - [`cleaned`]: what compaction leaves of it.
 //!
 //! # Invariants
 //! - Recovery never cuts what was reported as durable. Damage to it is reported, and the bytes are kept.
@@ -17,7 +18,9 @@ mod aborted_index;
 mod append;
 mod background;
 pub mod checkpoint;
+pub mod cleaned;
 mod codec;
+mod contents;
 #[cfg(test)]
 mod crash_tests;
 pub mod disk;

@@ -61,6 +61,14 @@ pub fn directory(id: PartitionId) -> String {
     format!("{TOPICS}/{}/{}", id.topic, id.partition)
 }
 
+/// The name of the directory with a log's cleaned segments.
+pub(super) const CLEANED: &str = "cleaned";
+
+/// The directory of a partition's cleaned segments.
+pub(super) fn cleaned_directory(id: PartitionId) -> String {
+    format!("{}/{CLEANED}", directory(id))
+}
+
 /// The directories above a log's, innermost first. Their names must be durable before anything in the log's counts.
 pub(super) fn parents(id: PartitionId) -> [String; 3] {
     [format!("{TOPICS}/{}", id.topic), TOPICS.to_owned(), String::new()]

@@ -8,18 +8,17 @@
 //! disk. A segment's own lock may be taken under `shared`, never the other way round.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::ids::{LogId, Offset, PartitionId, RaftIndex, Term, Timestamp};
+use crate::ids::{LogId, Offset, PartitionId, RaftIndex, Term};
 use crate::log::background::BackgroundJobs;
 use crate::log::checkpoint::{Checkpoint, FlushedPoint};
+use crate::log::cleaned::set::CleanedSet;
 use crate::log::disk::Disk;
 use crate::log::entry_cache::EntryCache;
 use crate::log::epochs::EpochTable;
 use crate::log::error::{Damage, LogError};
-use crate::log::index::NO_TIMESTAMP;
 use crate::log::journal::{Done, Journal};
 use crate::log::name::SegmentName;
 use crate::log::segment::Segment;
@@ -103,6 +102,14 @@ pub struct SegmentInfo {
     pub sealed: bool,
 }
 
+impl SegmentInfo {
+    /// About how many bytes some of its offsets take, if all records are of one size; at least 1.
+    pub(super) fn bytes_in(&self, offsets: std::ops::Range<Offset>) -> u64 {
+        let (part, all) = (offsets.end.0 - offsets.start.0, self.next_offset.0 - self.base_offset.0);
+        u64::try_from(i128::from(self.size_bytes) * i128::from(part) / i128::from(all.max(1))).unwrap_or(0).max(1)
+    }
+}
+
 /// Has a log's damage mended. Called without any of the log's locks held; must not block.
 pub trait DamageHandler: Send + Sync {
     /// Called with damage that was not known before.
@@ -145,6 +152,8 @@ pub(super) struct Writer {
 pub(super) struct Shared {
     /// Oldest first; each begins where the one before it ends.
     pub(super) segments: Vec<Arc<Segment>>,
+    /// Readers get the offsets below the cleaned end from these.
+    pub(super) cleaned: CleanedSet,
     /// Whether the last segment takes appends. If not, the next entry begins a new segment.
     pub(super) has_active: bool,
     pub(super) purged: Option<LogId>,
@@ -220,86 +229,6 @@ impl Log {
             log_end_offset: shared.next_offset,
             flushed: shared.flushed,
         }
-    }
-
-    /// The first offset that is still stored on this replica. Clients see the replicated log start instead.
-    #[must_use]
-    pub fn local_log_start_offset(&self) -> Offset {
-        let shared = self.shared();
-        shared.segments.first().map_or(shared.next_offset, |segment| segment.name.first_offset)
-    }
-
-    /// The size of all segments' data.
-    #[must_use]
-    pub fn size_bytes(&self) -> u64 {
-        self.shared().segments.iter().map(|segment| segment.lock().end.pos).sum()
-    }
-
-    /// The segments, oldest first.
-    #[must_use]
-    pub fn segments(&self) -> Vec<SegmentInfo> {
-        let info = |segment: &Arc<Segment>| {
-            let state = segment.lock();
-            SegmentInfo {
-                first_index: segment.name.first_index,
-                next_index: state.end.index,
-                base_offset: segment.name.first_offset,
-                next_offset: state.end.offset,
-                size_bytes: state.end.pos,
-                sealed: state.sealed,
-            }
-        };
-        self.shared().segments.iter().map(info).collect()
-    }
-
-    /// Whether all records of a segment are older than `than`. Batches without a timestamp are as old as the file, as
-    /// in Kafka. May block: the index may have to be read or built.
-    ///
-    /// # Errors
-    /// Those of the disk.
-    pub fn is_older(&self, segment: &SegmentInfo, than: Timestamp) -> Result<bool, LogError> {
-        if segment.base_offset == segment.next_offset {
-            return Ok(true);
-        }
-        if segment.size_bytes == 0 {
-            // The segment's data is missing: it counts as old as the next segment.
-            let next = self.segments().into_iter().find(|it| it.first_index == segment.next_index);
-            return next.map_or(Ok(false), |next| self.is_older(&next, than));
-        }
-        let is_it = |it: &&Arc<Segment>| {
-            it.name.first_index == segment.first_index && it.lock().end.offset == segment.next_offset
-        };
-        let Some(found) = self.shared().segments.iter().find(is_it).cloned() else { return Ok(false) };
-        // The first timestamp nearly always decides, and costs much less to read.
-        if self.first_timestamp_of(&found)? >= than {
-            return Ok(false);
-        }
-        let newest = self.max_timestamp_of(&found)?;
-        if newest >= than {
-            return Ok(false);
-        }
-        // If the file was not written to since `than`, all of it is older. Otherwise each batch needs a timestamp.
-        let is_old = self.disk.modified(&found.path())?.is_some_and(|modified| modified < than);
-        Ok(is_old || (newest != NO_TIMESTAMP && !found.has_untimed()?))
-    }
-
-    pub(super) fn first_timestamp_of(&self, segment: &Arc<Segment>) -> io::Result<Timestamp> {
-        segment.first_timestamp(|| self.load_index(segment).map(drop))
-    }
-
-    pub(super) fn max_timestamp_of(&self, segment: &Arc<Segment>) -> io::Result<Timestamp> {
-        segment.max_timestamp(|| self.load_index(segment).map(drop))
-    }
-
-    /// All known damage.
-    #[must_use]
-    pub fn damage(&self) -> Vec<Damage> {
-        let segments = self.shared().segments.clone();
-        let of = |segment: &Arc<Segment>| {
-            let bad = segment.lock().all_bad().to_vec();
-            bad.into_iter().map(|bad| segment.damage(bad)).collect::<Vec<_>>()
-        };
-        segments.iter().flat_map(of).collect()
     }
 
     /// Gives back the memory that only a log in use needs.
@@ -453,6 +382,11 @@ impl Log {
         Ok(found)
     }
 
+    /// Lets go of segments that have left the log: while a file is open or mapped, its space is not free.
+    pub(super) fn unload(&self, gone: &[Arc<Segment>]) {
+        self.loaded.lock().retain(|loaded| !gone.iter().any(|gone| Arc::ptr_eq(loaded, gone)));
+    }
+
     /// Writes a sealed segment's index file in the background.
     pub(super) fn write_index_later(&self, segment: &Arc<Segment>) {
         let (disk, segment) = (Arc::clone(&self.disk), Arc::clone(segment));
@@ -466,6 +400,7 @@ impl Shared {
     pub(super) fn empty() -> Self {
         Self {
             segments: Vec::new(),
+            cleaned: CleanedSet::default(),
             has_active: false,
             purged: None,
             last: None,
@@ -507,10 +442,22 @@ impl Shared {
         self.segments.get(after.checked_sub(1)?)
     }
 
-    /// The position of the segment that holds the batch with this offset: the last that begins at or below it.
-    pub(super) fn segment_of_offset(&self, offset: Offset) -> Option<usize> {
-        let after = self.segments.partition_point(|segment| segment.name.first_offset <= offset);
-        after.checked_sub(1)
+    /// The segments that hold this offset and those behind it: cleaned ones up to the cleaned end, then Raft's, the
+    /// first of which may begin earlier.
+    pub(super) fn readable_from(&self, offset: Offset) -> impl Iterator<Item = &Arc<Segment>> {
+        let (cleaned, end) = (&self.cleaned.segments, self.cleaned.state.end);
+        let holding = |segments: &[Arc<Segment>], offset: Offset, end: Offset| match offset < end {
+            true => segments.partition_point(|segment| segment.name.first_offset <= offset).saturating_sub(1),
+            false => segments.len(),
+        };
+        let dirty = &self.segments[holding(&self.segments, offset.max(end), self.next_offset)..];
+        cleaned[holding(cleaned, offset, end)..].iter().chain(dirty)
+    }
+
+    /// The first offset that can be read.
+    pub(super) fn first_offset(&self) -> Offset {
+        let dirty = self.segments.first().map_or(self.next_offset, |segment| segment.name.first_offset);
+        self.cleaned.segments.first().map_or(dirty.max(self.cleaned.state.end), |segment| segment.name.first_offset)
     }
 
     /// The first index that can be read.

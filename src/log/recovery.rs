@@ -17,12 +17,14 @@ use std::sync::Arc;
 
 use super::append::allocate_slack;
 use super::checkpoint::{Checkpoint, FilePosition, FlushedPoint};
+use super::cleaned::set::CleanedSet;
+use super::contents::damage_of;
 use super::disk::Disk;
 use super::entry::{Fault, Point};
 use super::epochs::EpochTable;
 use super::error::{Damage, LogError};
 use super::journal::{GroupState, Journal};
-use super::name::{CUT, LOG, SegmentName, directory};
+use super::name::{CLEANED, CUT, LOG, SegmentName, cleaned_directory, directory};
 use super::partition_log::{Log, LogConfig, OpenAfter, Shared, Writer};
 use super::recovery::files::{Files, LiveFile, prune_cuts};
 use super::recovery::scan::{Scan, ScanResult, Scanned, Start, superseded_end};
@@ -75,9 +77,9 @@ impl Log {
         how: OpenAfter,
     ) -> Result<(Self, Recovered), LogError> {
         let dir = directory(id);
-        let existed = match disk.list(&dir) {
-            Ok(_) => true,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        let (existed, has_cleaned) = match disk.list(&dir) {
+            Ok(entries) => (true, entries.iter().any(|entry| entry.name == CLEANED)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (false, false),
             Err(error) => return Err(error.into()),
         };
         if !existed {
@@ -97,8 +99,16 @@ impl Log {
             journal.put_purged(id, cut);
         }
         let files = Files::open(disk.as_ref(), &dir, group.purged)?;
-        let recovery = Recovery { disk, journal, id, dir, config, clean: how.clean, group };
-        recovery.run(files)
+        let cleaned = match group.cleaned.clone().or_else(|| has_cleaned.then(Arc::default)) {
+            Some(manifest) => CleanedSet::open(disk.as_ref(), &cleaned_directory(id), &manifest)?,
+            None => CleanedSet::default(),
+        };
+        let (log, mut recovered) = Recovery { disk, journal, id, dir, config, clean: how.clean, group }.run(files)?;
+        // A copy was swapped in, and its snapshot was not installed. Were this log to go on without its group's majority, it
+        // would give out offsets that the copy hides.
+        recovered.forgotten |= cleaned.state.end > log.state().log_end_offset;
+        log.shared_mut().cleaned = cleaned;
+        Ok((log, recovered))
     }
 }
 
@@ -399,12 +409,4 @@ fn state_of(scanned: Scanned) -> State {
         state.add_bad(bad);
     }
     state
-}
-
-fn damage_of(segments: &[Arc<Segment>]) -> Vec<Damage> {
-    let of = |segment: &Arc<Segment>| {
-        let bad = segment.lock().all_bad().to_vec();
-        bad.into_iter().map(|bad| segment.damage(bad)).collect::<Vec<_>>()
-    };
-    segments.iter().flat_map(of).collect()
 }

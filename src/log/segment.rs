@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::aborted_index::AbortedIndex;
+use super::cleaned::manifest::CleanedFile;
 use super::disk::{Disk, DiskFile, Open};
 use super::entry::{Fault, Point, RAFT_MAGIC, StampedEntry};
 use super::error::Damage;
@@ -33,6 +34,8 @@ pub(super) struct Segment {
     pub(in crate::log) name: SegmentName,
     dir: String,
     pub(in crate::log) file: Arc<dyn DiskFile>,
+    /// What the journal says of it, if it is a cleaned segment.
+    pub(in crate::log) cleaned: Option<Box<CleanedFile>>,
     state: Mutex<State, order::Segment>,
 }
 
@@ -77,6 +80,19 @@ pub(super) struct DamagedRange {
     pub(super) fault: Fault,
 }
 
+impl DamagedRange {
+    pub(super) fn in_file(self, dir: &str, segment: SegmentName) -> Damage {
+        Damage {
+            segment,
+            path: path(dir, segment, LOG),
+            position: self.from.pos..self.to.pos,
+            indexes: self.from.index..self.to.index,
+            offsets: self.from.offset..self.to.offset,
+            fault: self.fault,
+        }
+    }
+}
+
 /// Where a walk over headers begins and ends.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seek {
@@ -92,7 +108,16 @@ impl std::fmt::Debug for Segment {
 
 impl Segment {
     pub(super) fn new(dir: &str, name: SegmentName, file: Arc<dyn DiskFile>, state: State) -> Arc<Self> {
-        Arc::new(Self { name, dir: dir.to_owned(), file, state: Mutex::new(state) })
+        if state.sealed {
+            file.close_when_idle();
+        }
+        Arc::new(Self { name, dir: dir.to_owned(), file, cleaned: None, state: Mutex::new(state) })
+    }
+
+    pub(super) fn cleaned(dir: &str, listed: CleanedFile, file: Arc<dyn DiskFile>) -> Arc<Self> {
+        file.close_when_idle();
+        let state = Mutex::new(State { sealed: true, ..State::at(listed.end) });
+        Arc::new(Self { name: listed.name, dir: dir.to_owned(), file, cleaned: Some(Box::new(listed)), state })
     }
 
     /// Creates an empty segment, with space for `allocate` bytes.
@@ -128,14 +153,7 @@ impl Segment {
     }
 
     pub(super) fn damage(&self, bad: DamagedRange) -> Damage {
-        Damage {
-            segment: self.name,
-            path: self.path(),
-            position: bad.from.pos..bad.to.pos,
-            indexes: bad.from.index..bad.to.index,
-            offsets: bad.from.offset..bad.to.offset,
-            fault: bad.fault,
-        }
+        bad.in_file(&self.dir, self.name)
     }
 
     /// The damage if the data ends before entries that should be there.

@@ -182,7 +182,9 @@ impl Log {
             shared.dirty.retain(|it| !removed.iter().any(|gone| Arc::ptr_eq(it, gone)));
             // The entries that stay keep their terms: a truncation needs the term of the entry before it.
             if let Some(first) = shared.segments.first() {
-                shared.epochs.forget_before(first.name.first_index);
+                // Consumers of cleaned segments ask where those epochs end.
+                let cleaned = shared.cleaned.segments.first().map(|it| shared.epochs.start_of(it.name.first_offset));
+                shared.epochs.forget_before(first.name.first_index.min(cleaned.unwrap_or(first.name.first_index)));
             }
             removed
         };
@@ -195,6 +197,7 @@ impl Log {
     /// Removes the files of segments once everything put to the journal before is durable. Files left from earlier go
     /// first.
     pub(super) fn remove_later(&self, segments: Vec<Arc<Segment>>) {
+        self.unload(&segments);
         let segments = {
             let mut doomed = self.to_remove.lock();
             doomed.extend(segments);

@@ -1,15 +1,17 @@
-//! The machine of a topic's partition: where its log starts, its producers and their transactions.
+//! The machine of a topic's partition: where its log starts, its producers, their transactions, its compaction.
 //!
 //! Log start only moves forward, by replicated commands that retention and `DeleteRecords` propose.
 
 use bytes::Bytes;
 
+use super::compaction::{CompactionState, read_cleaned, read_cleaning, write_cleaning};
 use super::last_values::LastValues;
 use super::producer_state::{Expired, ProducerState};
 use super::state_codec::{Reader, StateError, Writer};
 use super::transaction_state::{TransactionMarks, TransactionState};
 use super::{Committed, Machine, MachineError, Payload};
-use crate::ids::{Offset, ProducerId};
+use crate::ids::{Offset, ProducerId, Timestamp};
+use crate::log::cleaned::Cleaning;
 use crate::protocol::marker::Marker;
 use crate::protocol::record::read_records;
 use crate::sync::order;
@@ -20,6 +22,8 @@ const COORDINATOR_SNAPSHOT_VERSION: u8 = 2;
 
 /// The version of a partition that has had transactions, which takes a cluster of level 2.
 const TRANSACTIONS_SNAPSHOT_VERSION: u8 = 3;
+/// The version of a partition that was cleaned, which takes level 3. It has transactions, too.
+const COMPACTION_SNAPSHOT_VERSION: u8 = 4;
 
 /// The most bytes that a coordinator's batch may unpack to. Only brokers write such batches, and uncompressed.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
@@ -27,6 +31,8 @@ const UNPACKED_BYTES_MAX: usize = 256 << 20;
 // Tags of commands: stored, and so never reused.
 const LOG_START: u8 = 1;
 const EXPIRE_PRODUCERS: u8 = 2;
+const CLEAN: u8 = 3;
+const CLEANED: u8 = 4;
 
 /// The most producers that one [`Command::ExpireProducers`] names.
 pub const EXPIRED_MAX: usize = 10_000;
@@ -39,6 +45,10 @@ pub enum Command {
     LogStart(Offset),
     /// Forgets idle producers.
     ExpireProducers(Vec<Expired>),
+    /// Has each replica clean its log.
+    Clean(Cleaning),
+    /// Notes that all replicas had cleaned up to an offset at this time.
+    Cleaned(Offset, Timestamp),
 }
 
 impl Command {
@@ -49,6 +59,17 @@ impl Command {
             Self::LogStart(offset) => {
                 let mut out = Writer::tagged(LOG_START);
                 out.i64(offset.0);
+                out.finish()
+            }
+            Self::Clean(cleaning) => {
+                let mut out = Writer::tagged(CLEAN);
+                write_cleaning(*cleaning, &mut out);
+                out.finish()
+            }
+            Self::Cleaned(upto, at) => {
+                let mut out = Writer::tagged(CLEANED);
+                out.i64(upto.0);
+                out.i64(at.0);
                 out.finish()
             }
             Self::ExpireProducers(expired) => {
@@ -83,6 +104,8 @@ impl Command {
                 }
                 Self::ExpireProducers(expired)
             }
+            CLEAN => Self::Clean(read_cleaning(&mut from)?),
+            CLEANED => read_cleaned(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
             tag => return Err(StateError::Newer { what: "partition command", number: tag.into() }),
         };
         from.end()?;
@@ -97,6 +120,7 @@ pub struct PartitionMachine {
     producers: ProducerState,
     /// Always empty in a coordinator's partition.
     transactions: TransactionState,
+    compaction: CompactionState,
     /// The last value of each key, in a coordinator's partition.
     values: Option<Box<LastValues>>,
 }
@@ -130,6 +154,12 @@ impl PartitionMachine {
     #[must_use]
     pub const fn transactions(&self) -> &TransactionState {
         &self.transactions
+    }
+
+    /// The cleanings.
+    #[must_use]
+    pub const fn compaction(&self) -> &CompactionState {
+        &self.compaction
     }
 
     /// The producers that may be forgotten once they are idle, each with the offset of its last batch or marker.
@@ -180,6 +210,8 @@ impl Machine for PartitionMachine {
             Payload::Command(bytes) => match Command::decode(bytes).map_err(MachineError::Command)? {
                 Command::LogStart(offset) => self.log_start = self.log_start.max(offset),
                 Command::ExpireProducers(expired) => expired.into_iter().for_each(|it| self.expire(it)),
+                Command::Clean(cleaning) => self.compaction.clean(cleaning),
+                Command::Cleaned(upto, at) => self.compaction.note_cleaned(upto, at),
             },
             Payload::Blank => {}
         }
@@ -205,6 +237,7 @@ impl Machine for PartitionMachine {
     fn snapshot(&self) -> Bytes {
         let version = match &self.values {
             Some(_) => COORDINATOR_SNAPSHOT_VERSION,
+            None if self.compaction != CompactionState::default() => COMPACTION_SNAPSHOT_VERSION,
             None if self.transactions.is_empty() => SNAPSHOT_VERSION,
             None => TRANSACTIONS_SNAPSHOT_VERSION,
         };
@@ -214,8 +247,11 @@ impl Machine for PartitionMachine {
         if let Some(values) = &self.values {
             values.write(&mut out);
         }
-        if version == TRANSACTIONS_SNAPSHOT_VERSION {
+        if version >= TRANSACTIONS_SNAPSHOT_VERSION {
             self.transactions.write(&mut out);
+        }
+        if version == COMPACTION_SNAPSHOT_VERSION {
+            self.compaction.write(&mut out);
         }
         out.finish()
     }
@@ -225,7 +261,7 @@ impl Machine for PartitionMachine {
             let mut from = Reader::new(snapshot);
             let version = from.u8("version")?;
             let has_values = match version {
-                SNAPSHOT_VERSION | TRANSACTIONS_SNAPSHOT_VERSION => false,
+                SNAPSHOT_VERSION | TRANSACTIONS_SNAPSHOT_VERSION | COMPACTION_SNAPSHOT_VERSION => false,
                 COORDINATOR_SNAPSHOT_VERSION => true,
                 number => return Err(StateError::Newer { what: "version", number: number.into() }),
             };
@@ -233,11 +269,15 @@ impl Machine for PartitionMachine {
             let producers = ProducerState::read(&mut from)?;
             let values = if has_values { Some(Box::new(LastValues::read(&mut from)?)) } else { None };
             let transactions = match version {
-                TRANSACTIONS_SNAPSHOT_VERSION => TransactionState::read(&mut from)?,
+                TRANSACTIONS_SNAPSHOT_VERSION | COMPACTION_SNAPSHOT_VERSION => TransactionState::read(&mut from)?,
                 _ => TransactionState::default(),
             };
+            let compaction = match version {
+                COMPACTION_SNAPSHOT_VERSION => CompactionState::read(&mut from)?,
+                _ => CompactionState::default(),
+            };
             from.end()?;
-            Ok(Self { log_start, producers, transactions, values })
+            Ok(Self { log_start, producers, transactions, compaction, values })
         };
         read().map_err(MachineError::Snapshot)
     }

@@ -8,6 +8,7 @@ mod table;
 
 use std::collections::BTreeMap;
 
+use crate::machine::compaction::CompactionConfig;
 use crate::protocol::batch::BATCH_BYTES_MAX;
 pub use table::DEFINITIONS;
 
@@ -430,6 +431,8 @@ pub struct TopicConfig {
     pub delete: bool,
     /// `cleanup.policy` has `compact`.
     pub compact: bool,
+    /// When it is compacted.
+    pub compaction: CompactionConfig,
     /// `retention.ms`.
     pub retention_ms: Option<i64>,
     /// `retention.bytes`.
@@ -477,6 +480,12 @@ impl TopicConfig {
         Self {
             delete: parts(policy).any(|part| part == "delete"),
             compact: parts(policy).any(|part| part == "compact"),
+            compaction: CompactionConfig {
+                dirty_ratio: CompactionConfig::millionths(text("min.cleanable.dirty.ratio").parse().expect("checked")),
+                min_lag_ms: number("min.compaction.lag.ms"),
+                max_lag_ms: number("max.compaction.lag.ms"),
+                delete_retention_ms: number("delete.retention.ms"),
+            },
             retention_ms: limit("retention.ms"),
             retention_bytes: limit("retention.bytes"),
             segment_bytes: number("segment.bytes"),

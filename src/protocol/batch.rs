@@ -272,6 +272,12 @@ impl BatchHeader {
         Self { attributes: (self.attributes & !COMPRESSION_MASK) | i16::from(codec.code()), ..self }
     }
 
+    /// Notes that the stored records take so many bytes; `None` if no batch is that long.
+    #[must_use]
+    pub fn with_records(self, bytes: usize) -> Option<Self> {
+        Some(Self { batch_length: LENGTH_MIN.checked_add(bytes.try_into().ok()?)?, ..self })
+    }
+
     /// Whether an idempotent producer wrote it.
     #[must_use]
     pub const fn has_producer(&self) -> bool {
@@ -351,8 +357,7 @@ pub fn stamp_crc(batch: &mut [u8]) {
 /// Builds a batch from stored records and a header, whose length and CRC it sets. `None` if the records are too long.
 #[must_use]
 pub fn assemble(header: &BatchHeader, records: &[u8]) -> Option<Bytes> {
-    let batch_length = i32::try_from(HEADER_BYTES - LENGTH_OVERHEAD + records.len()).ok()?;
-    let mut encoded = BatchHeader { batch_length, ..*header }.encode();
+    let mut encoded = header.with_records(records.len())?.encode();
     let crc = crc32c(&[&encoded[CRC_FROM..], records]);
     encoded[CRC_AT..CRC_FROM].copy_from_slice(&crc.to_be_bytes());
     Some(Bytes::from([&encoded[..], records].concat()))

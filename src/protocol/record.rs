@@ -167,6 +167,42 @@ pub fn check_framing(mut body: impl Buf) -> Result<Framing, RecordError> {
     if body.has_remaining() { Err(RecordError::Size(size)) } else { Ok(framing) }
 }
 
+/// What compaction needs to know of a record.
+#[derive(Clone, Copy, Debug)]
+pub struct Keyed<'a> {
+    /// The whole record, with the length in front.
+    pub bytes: &'a [u8],
+    /// Its timestamp minus the batch's base timestamp.
+    pub timestamp_delta: i64,
+    /// Its offset minus the batch's base offset.
+    pub offset_delta: i32,
+    /// Its key.
+    pub key: Option<&'a [u8]>,
+    /// Whether it has no value.
+    pub is_tombstone: bool,
+}
+
+/// Takes the first of these records.
+///
+/// # Errors
+/// What is wrong with it, up to its value's end.
+pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<Keyed<'a>, RecordError> {
+    let (mut body, rest) = split(records)?;
+    let bytes = &records[..records.len() - rest.len()];
+    skip(&mut body, 1)?;
+    let (timestamp_delta, offset_delta) = (get_varlong(&mut body)?, get_varint(&mut body)?);
+    let key = match get_varint(&mut body)? {
+        -1 => None,
+        length => {
+            let length = usize::try_from(length).map_err(|_| RecordError::Length(length))?;
+            Some(body.split_off(..length).ok_or(RecordError::CutShort)?)
+        }
+    };
+    let is_tombstone = !skip_bytes(&mut body, Nullable::Yes)?;
+    *records = rest;
+    Ok(Keyed { bytes, timestamp_delta, offset_delta, key, is_tombstone })
+}
+
 /// Returns the same records with offset deltas that count from 0, for a client that has not numbered them.
 ///
 /// # Errors

@@ -6,8 +6,8 @@
 //! [`Applier::checkpoint`] asks. None is captured while the log since the last one is smaller than the state.
 //!
 //! openraft is shown a checkpoint as the snapshot. It purges up to there, and a follower that is sent it gets no
-//! earlier records. So an ordinary topic's snapshot is that of the last roll at or below log start
-//! (`raft-cut-below-log-start`).
+//! earlier records. So an ordinary topic's snapshot is that of the last roll at or below log start, or within what
+//! is cleaned (`raft-cut-below-log-start`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -359,11 +359,25 @@ impl Applier {
 
     /// Captures a checkpoint if anything was applied since the last one, and enough to be worth it.
     pub fn checkpoint(&mut self) {
-        if self.last.is_some_and(|last| Some(last.index) != self.last_checkpoint) && self.is_worth() {
+        if (self.last.is_some_and(|last| Some(last.index) != self.last_checkpoint) && self.is_worth())
+            || self.has_rolled()
+        {
             self.capture();
         } else {
             self.hand_over();
         }
+    }
+
+    /// Whether the log has rolled behind the last applied entry, and no checkpoint says so yet.
+    fn has_rolled(&self) -> bool {
+        let Some(last) =
+            self.last.filter(|last| self.log.active_start().is_some_and(|(first, _)| first == last.index.next()))
+        else {
+            return false;
+        };
+        let durable = self.journal.group(self.log.id()).checkpoints;
+        let is_known = self.unflushed.iter().chain(&durable).any(|it| it.roll && it.id == last);
+        !is_known && self.log.state().purged != Some(last) && self.is_worth_at_roll()
     }
 
     /// Whether a restart would read more of the log back than a snapshot takes.
@@ -406,10 +420,11 @@ impl Applier {
         let id = self.log.id();
         match self.snapshots {
             Snapshots::AtLogStart => {
-                let log_start = self.machine.log_start();
-                self.journal.snapshot(id, log_start).or_else(|| {
-                    // A received snapshot may lie above the log start known here, which a later entry moves.
-                    let purged = self.log.state().purged;
+                let (limit, purged) =
+                    (self.machine.log_start().max(self.log.cleaned().cut_limit), self.log.state().purged);
+                self.journal.snapshot(id, limit).filter(|it| Some(it.id) >= purged).or_else(|| {
+                    // The cut may lie above the limit known here: after a start, or if the snapshot was received.
+
                     self.journal.group(id).checkpoints.into_iter().find(|it| Some(it.id) == purged)
                 })
             }

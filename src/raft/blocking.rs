@@ -3,7 +3,9 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use crate::log::cleaned::{CleanError, Swap};
 use crate::log::disk::{Disk, Lane};
+use crate::log::{Log, LogError};
 
 /// A job was not done: the disk has stopped, and so has the broker, or the job has panicked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,4 +30,11 @@ pub async fn on_disk<T: Send + 'static>(
     };
     disk.offload(lane, Box::new(job));
     done.await.map_err(|_| DiskStopped)
+}
+
+/// Waits for [`Log::swap`], which goes on if the caller stops waiting.
+pub(crate) async fn swap(log: &Arc<Log>, swap: Swap) -> Result<(), CleanError> {
+    let (tell, swapped) = tokio::sync::oneshot::channel();
+    log.swap(swap, Box::new(move |outcome| drop(tell.send(outcome))));
+    swapped.await.unwrap_or(Err(LogError::Closed.into()))
 }

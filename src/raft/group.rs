@@ -249,7 +249,7 @@ impl Group {
             replay_bytes,
             flaws,
         })?;
-        let network = GroupNetwork::new(Arc::clone(config.node.peers()), config.node, id);
+        let network = GroupNetwork::new(Arc::clone(config.node.peers()), config.node, id).with_log(&log);
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
         let parts = Arc::new(Parts { me, store, network, seed, health: Arc::default(), parked: None.into() });
         let core = Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored)).await;
@@ -386,6 +386,14 @@ impl Group {
         })
     }
 
+    /// The other voters and learners.
+    #[must_use]
+    pub fn others(&self) -> Vec<ReplicaId> {
+        self.core.metrics(|metrics| {
+            metrics.membership_config.nodes().map(|(id, ())| *id).filter(|id| *id != self.me).collect()
+        })
+    }
+
     async fn become_leader(&self) -> Result<(), StartError> {
         let core = |error: &dyn std::fmt::Display| StartError::Core(error.to_string());
         let raft = self.core.awake().await.map_err(|error| core(&error))?;
@@ -497,6 +505,14 @@ impl Group {
     /// machine whose state is larger than what a restart would read back gets none.
     pub async fn checkpoint(&self) {
         self.core.checkpoint(&self.parts).await;
+    }
+
+    /// Waits until the entries so far are durable here, but for batches of a page-cache topic behind the last command.
+    ///
+    /// # Errors
+    /// If the log has ended or failed.
+    pub async fn flushed(&self) -> io::Result<()> {
+        self.parts.store.await_flushed().await
     }
 
     /// Lets openraft purge the log: up to log start, or up to the newest checkpoint for [`Snapshots::Latest`].

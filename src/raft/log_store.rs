@@ -523,7 +523,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
         self.log.purge(log_id(&upto)).map_err(to_io)?;
-        // The cut lies at or below log start, so no client can ask for what is before it.
+        // The cut lies at or below log start or the cleaned end, so no client reads what is before it.
         self.log.delete_before(Offset(i64::MAX));
         Ok(())
     }

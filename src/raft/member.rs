@@ -85,6 +85,10 @@ impl ReplicaHandle for GroupMember {
         self.me
     }
 
+    fn log(&self) -> Option<Arc<Log>> {
+        Some(Arc::clone(&self.log))
+    }
+
     fn standing(&self) -> ReplicaState {
         let standing = self.core.metrics(|metrics| standing(metrics, self.me));
         ReplicaState { alive: standing.alive && self.core.is_whole(), ..standing }

@@ -5,6 +5,7 @@
 //! the published high watermark), `reply-names-its-entry` (see [`leader`]).
 
 mod append;
+mod compaction_status;
 pub mod leader;
 mod open;
 mod proposals;
@@ -20,6 +21,7 @@ pub mod watermarks;
 pub(crate) mod full_disk_tests;
 
 pub use append::{Appended, Waited};
+pub use compaction_status::CompactionStatus;
 pub use publisher::Publisher;
 pub use read::{MendPatience, ReadFailure, ReadLimit};
 pub use set::ReplicaSet;

@@ -49,6 +49,7 @@ impl Replica {
             leader,
             flusher,
             config,
+            compaction: Mutex::default(),
             flaws,
             coordinates,
         });

@@ -23,7 +23,7 @@ pub struct Publisher {
     pub(super) touched: AtomicBool,
     /// Set when log start has moved, taken when what lies below it is purged.
     pub(super) purgeable: AtomicBool,
-    housekeeping: Arc<Notify>,
+    pub(super) housekeeping: Arc<Notify>,
 }
 
 impl Publisher {

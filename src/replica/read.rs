@@ -1,12 +1,14 @@
 //! Reads committed batches: from memory if they are there, else from the device, off the runtime. Waits a while for
 //! another replica to mend what is damaged.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use tokio::time::{Duration, Instant};
 
 use super::state::Replica;
 use super::watermarks::Watermarks;
+use crate::flaws::Flaw;
 use crate::ids::Offset;
 use crate::log::disk::Lane;
 use crate::log::{Aborted, Fetched, Log, ReadError, Reading};
@@ -62,6 +64,23 @@ impl Replica {
         limit: ReadLimit,
         patience: &mut MendPatience,
     ) -> Result<Fetched, ReadFailure> {
+        loop {
+            let swaps = self.log().cleaned().swaps;
+            match self.read_once(marks, offset, limit, patience).await {
+                // A file may have gone meanwhile.
+                Err(_) if self.log().cleaned().swaps != swaps => {}
+                read => return read,
+            }
+        }
+    }
+
+    async fn read_once(
+        &self,
+        marks: Watermarks,
+        offset: Offset,
+        limit: ReadLimit,
+        patience: &mut MendPatience,
+    ) -> Result<Fetched, ReadFailure> {
         let end = marks.high_watermark;
         if offset >= end || (limit.bytes == 0 && !limit.whole_first) {
             return Ok(Fetched::default());
@@ -107,14 +126,31 @@ impl Replica {
         patience: &mut MendPatience,
     ) -> Result<(Fetched, Vec<Aborted>), ReadFailure> {
         let stable = Watermarks { high_watermark: marks.last_stable(), ..marks };
-        let fetched = self.read(stable, offset, limit, patience).await?;
-        if fetched.bytes == 0 || marks.transactions.last_abort < Some(offset) {
-            return Ok((fetched, Vec::new()));
+        loop {
+            let cleaned = self.log().cleaned();
+            let fetched = self.read(stable, offset, limit, patience).await?;
+            // Told of an abort whose marker is gone, a reader would pass over what its producer has committed later.
+            let from = if self.flaws.has(Flaw::AbortsToldOfCleaned) { offset } else { offset.max(cleaned.end) };
+            let aborted = self.aborted(marks, from..fetched.next_offset, patience).await;
+            // After a swap, the log may not know of aborted records that were read before it.
+            if self.log().cleaned().swaps == cleaned.swaps {
+                return Ok((fetched, aborted?));
+            }
         }
-        let range = offset..fetched.next_offset;
+    }
+
+    async fn aborted(
+        &self,
+        marks: Watermarks,
+        range: Range<Offset>,
+        patience: &mut MendPatience,
+    ) -> Result<Vec<Aborted>, ReadFailure> {
+        if range.is_empty() || marks.transactions.last_abort < Some(range.start) {
+            return Ok(Vec::new());
+        }
         let recent = self.machine().lock().transactions().aborted(&range);
         if let Some(aborted) = recent {
-            return Ok((fetched, aborted));
+            return Ok(aborted);
         }
         loop {
             let (log, range) = (Arc::clone(self.log()), range.clone());
@@ -122,7 +158,7 @@ impl Replica {
                 Err(ReadError::Corrupt(_)) if patience.lasts() && self.log().mends_damage() => {
                     tokio::time::sleep(MEND_LOOK).await
                 }
-                aborted => return Ok((fetched, aborted?)),
+                aborted => return Ok(aborted?),
             }
         }
     }

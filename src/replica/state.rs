@@ -7,12 +7,14 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant};
 
+use super::compaction_status::CompactionStatus;
 use super::leader::Leader;
 use super::publisher::Publisher;
 use super::submission::{Request, Submission, SubmitError};
 use super::watermarks::{self, Watermarks};
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{Offset, PartitionId, ProducerId, Term, Timestamp};
+use crate::log::cleaned::Cleaning;
 use crate::log::disk::Lane;
 use crate::log::retention::{NewLogStart, new_log_start};
 use crate::log::{Log, LogConfig, LogError, SegmentInfo};
@@ -40,6 +42,7 @@ pub struct Replica {
     pub(super) leader: Arc<Mutex<Leader, order::Leader>>,
     pub(super) flusher: Arc<Flusher>,
     pub(super) config: Mutex<Arc<TopicConfig>, order::Config>,
+    pub(super) compaction: Mutex<CompactionStatus>,
     pub(super) flaws: Flaws,
     /// Whether its machine is a coordinator's. Only the log behind the last snapshot is needed then.
     pub(super) coordinates: bool,
@@ -236,6 +239,41 @@ impl Replica {
         self.published.purgeable.swap(false, Ordering::Relaxed)
     }
 
+    /// Whether its topic is compacted, or once was. A coordinator's last values are in its checkpoints instead.
+    #[must_use]
+    pub fn is_compacted(&self) -> bool {
+        !self.coordinates && (self.config().compact || self.cleaning().upto > Offset(0))
+    }
+
+    /// The last cleaning that was decided.
+    #[must_use]
+    pub fn cleaning(&self) -> Cleaning {
+        self.machine.lock().compaction().cleaning()
+    }
+
+    /// Has housekeeping purge the log in its next round.
+    pub(crate) fn purge_soon(&self) {
+        self.published.purgeable.store(true, Ordering::Relaxed);
+        self.published.touched.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks for a cleaning of all that may be cleaned, the active segment included.
+    pub fn request_cleaning(&self) {
+        self.set_compaction_status(|status| status.requests = status.requests.saturating_add(1));
+        self.published.touched.store(true, Ordering::Relaxed);
+        self.published.housekeeping.notify_one();
+    }
+
+    /// How its compaction stands.
+    #[must_use]
+    pub fn compaction_status(&self) -> CompactionStatus {
+        CompactionStatus { size_bytes: self.log().size_bytes(), ..self.compaction.lock().clone() }
+    }
+
+    pub(crate) fn set_compaction_status(&self, change: impl FnOnce(&mut CompactionStatus)) {
+        change(&mut self.compaction.lock());
+    }
+
     /// Rolls the active segment if it is old enough. Blocks: timestamps are in the files.
     ///
     /// # Errors
@@ -275,17 +313,18 @@ impl Replica {
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
         let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
         let is_old = |segment: &SegmentInfo| oldest.map_or(Ok(false), |oldest| log.is_older(segment, oldest));
-        new_log_start(&log.segments(), marks.log_start, marks.high_watermark, bytes, is_old)
+        new_log_start(&log.readable_segments(), marks.log_start, marks.high_watermark, bytes, is_old)
     }
 
-    /// Rolls the active segment if log start has passed all of it, so that its bytes can be removed. Blocks.
+    /// Rolls the active segment if log start has passed all of it, or cleaning some, so that it can be removed. Blocks.
     ///
     /// # Errors
     /// If the log fails. Housekeeping then tries again in its next round.
     pub fn roll_below_log_start(&self) -> Result<(), LogError> {
         let marks = self.watermarks();
         let state = self.log().state();
-        if marks.log_start == Offset(0) || marks.log_start != state.log_end_offset {
+        let is_cleaned = self.log().active_start().is_some_and(|(_, first)| first < self.log().cleaned().cut_limit);
+        if !is_cleaned && (marks.log_start == Offset(0) || marks.log_start != state.log_end_offset) {
             return Ok(());
         }
         self.log().roll().inspect_err(|_| self.published.purgeable.store(true, Ordering::Relaxed))
@@ -308,6 +347,9 @@ pub async fn close_log(log: &Arc<Log>) {
         // A disk that has stopped takes no more writes.
         let _ = on_disk(&log.disk(), Lane::Write, move || ending.close()).await;
     }
+    let (tell, swapped) = tokio::sync::oneshot::channel::<()>();
+    log.after_swap(Box::new(move || drop(tell)));
+    drop(swapped.await);
 }
 
 pub(super) fn set_flush_intervals(group: &Group, config: &TopicConfig) {

@@ -95,6 +95,8 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
         if look.full {
             // Brokers that had not heard of a topic's deletion may have said once more which of them leads it.
             partitions.forget_deleted(&Scope::all());
+            let disk = Arc::clone(&partitions.disk);
+            partitions.disk.offload(Lane::Background, Box::new(move || disk.close_idle()));
         }
         if second && round.is_multiple_of(ENDED_ROUND) {
             partitions.name_ended(&stop).await;
@@ -175,6 +177,9 @@ impl Turn {
     async fn run(self, partitions: &Partitions, look: Round) -> Option<Expired> {
         if self.touched {
             self.replica.log().mark_flushed();
+            if self.replica.is_compacted() {
+                partitions.compaction_due.add(self.replica.id());
+            }
         }
         if self.checkpoint {
             self.replica.group().checkpoint().await;
@@ -234,7 +239,7 @@ async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round) ->
             tracing::warn!(partition = %replica.id(), %error, "the active segment could not be ended");
         }
         replica.group().checkpoint().await;
-        if replica.watermarks().log_start.0 > 0 {
+        if replica.log_start().max(replica.log().cleaned().cut_limit).0 > 0 {
             // A purge sees only checkpoints that are durable, and none follows until log start moves again.
             let (done, synced) = tokio::sync::oneshot::channel();
             partitions.journal.sync(Box::new(move |outcome| drop(done.send(outcome))));

@@ -8,6 +8,7 @@
 //! - [`page_cache`], [`lost_page_cache`]: what a power cut may have taken.
 //! - [`unclean_recovery`]: partitions that go on without their majority, as the operator said.
 
+mod cleaned_repair;
 pub(super) mod housekeeping;
 pub(super) mod lost_page_cache;
 pub(super) mod online_repair;
@@ -22,6 +23,7 @@ pub(super) mod rest;
 pub(super) mod scrub;
 mod state;
 pub(super) mod unclean_recovery;
+mod visits_due;
 mod wanted;
 
 pub(super) use state::Partitions;

@@ -12,6 +12,7 @@ use futures::StreamExt as _;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::cleaned_repair;
 use crate::broker::retry::{LoggedReason, RetryPause};
 use crate::broker::tasks::stopped;
 use crate::controller::handle::ControllerHandle;
@@ -95,7 +96,11 @@ impl ReplicaRepair {
     pub(crate) fn watch(self: &Arc<Self>, log: &Arc<Log>) {
         log.set_damage_handler(Box::new(DamageObserver { id: log.id(), replica_repair: Arc::downgrade(self) }));
         self.node.groups().lend(log);
-        let known = log.damage().len();
+        let cleaned = log.cleaned_damage();
+        cleaned
+            .iter()
+            .for_each(|damage| tracing::error!(partition = %log.id(), %damage, "a range of the log is damaged"));
+        let known = log.damage().len() + cleaned.len();
         self.metrics.corrupt_ranges.inc_by(u64::try_from(known).expect("a count fits"));
         if known > 0 && !log.mends_damage() {
             tracing::error!(partition = %log.id(), "what is damaged is not served, and no other replica has it; run `ottla repair`");
@@ -129,7 +134,7 @@ impl ReplicaRepair {
     }
 
     /// Has a group's log mended soon.
-    fn add_due(&self, id: PartitionId) {
+    pub(super) fn add_due(&self, id: PartitionId) {
         self.due.lock().insert(id);
         self.wake.notify_one();
     }
@@ -291,7 +296,13 @@ impl ReplicaRepair {
             (None, PartitionId::CONTROLLER) => Arc::clone(controller.log()),
             (None, _) => return Ok(()),
         };
-        let mended = self.mend(&log).await;
+        let mut mended = self.mend(&log).await;
+        if let Some(replica) = &replica {
+            if mended.is_err() {
+                cleaned_repair::copy_past_damage(&self.node, replica).await;
+            }
+            mended = cleaned_repair::mend(&self.node, replica, &self.metrics).await.and(mended);
+        }
         if log.is_closed() {
             // What is left is mended when the log is opened again.
             return Ok(());

@@ -281,6 +281,9 @@ impl Partitions {
         self.replicas.insert(id, HostedPartition::Online(Arc::clone(&replica)));
         // The replica may have been elected before it was in the set.
         self.node.tell_again(id);
+        if !replica.log().cleaned_damage().is_empty() && replica.log().mends_damage() {
+            self.replica_repair.add_due(id);
+        }
         let is_new = replica.log().state().last.is_none_or(|last| last.index == RaftIndex(0));
         if is_new && count > FIRST_AT_ONCE {
             self.node.set_new(id, count);
@@ -298,7 +301,7 @@ impl Partitions {
             self.replicas.insert(id, HostedPartition::Offline(reason.into()));
             let (has_met, is_state) = (
                 !wanted.damage.is_empty(),
-                self.controller.read(|controller| controller.has_coordinators(&wanted.name)),
+                log.cleaned().end.0 > 0 || self.controller.read(|controller| controller.has_coordinators(&wanted.name)),
             );
             return self.open_when_mended(log, wanted.me, (has_met, is_state));
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use rand::rngs::StdRng;
 use tokio::sync::Notify;
 
-use super::{online_repair, page_cache_topics, reopen_queue};
+use super::{online_repair, page_cache_topics, reopen_queue, visits_due};
 use crate::broker::tasks::Tasks;
 use crate::clock::Clock;
 use crate::controller::ControllerHandle;
@@ -44,6 +44,7 @@ pub(in crate::broker) struct Partitions {
     pub(in crate::broker) replica_repair: Arc<online_repair::ReplicaRepair>,
     pub(in crate::broker) ended: Arc<reopen_queue::ReopenQueue>,
     pub(in crate::broker) wake_housekeeping: Arc<Notify>,
+    pub(in crate::broker) compaction_due: visits_due::VisitsDue,
     pub(in crate::broker) metrics: Arc<Metrics>,
     /// Seeds the groups.
     pub(in crate::broker) random: Mutex<StdRng>,

@@ -169,9 +169,7 @@ impl Cursor {
         let batches = Batches::new(fetched, self.next);
         for batch in batches {
             let (header, batch) = batch.map_err(|error| damaged(error.to_string()))?;
-            if header.base_offset > self.next {
-                return Err(damaged(format!("offset {} follows {}", header.base_offset, self.next - 1)));
-            }
+
             self.next = header.next_offset();
             *records += u64::try_from(header.record_count).unwrap_or(0);
             *bytes += u64::try_from(batch.len()).expect("a size fits 64 bits");

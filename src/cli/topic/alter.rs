@@ -1,6 +1,6 @@
 //! `ottla topic alter`.
 
-use super::describe::TOPIC_RESOURCE;
+use super::compaction::TOPIC_RESOURCE;
 use super::outcome::{Outcome, check};
 use crate::cli::connect::{Connect, Failure, config};
 use crate::cli::value;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::compaction::{self, Statuses, TOPIC_RESOURCE};
 use super::list::replicas;
 use crate::cli::client::{Client, ClientError, Found, OffsetSpec};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
@@ -11,9 +12,6 @@ use crate::cli::value;
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use crate::protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
-
-/// The Kafka protocol's number for topics, among the resources that have configs.
-pub(super) const TOPIC_RESOURCE: i8 = 2;
 
 /// The sources that DescribeConfigs names (KIP-226), by their numbers.
 const SOURCES: [(i8, &str); 6] = [
@@ -28,7 +26,7 @@ const SOURCE_TOPIC: i8 = 1;
 
 /// The prefix of topic configs that only Ottla's brokers have.
 const OWN_PREFIX: &str = "ottla.";
-/// Shown for topics whose policy asks for compaction, which Ottla does not have yet.
+/// Shown for topics whose policy asks for compaction, if their leaders' version of Ottla lacks it.
 const NOT_COMPACTING: &str =
     "cleanup.policy=compact is set, but compaction is not running: every record is kept, none is deleted by time";
 
@@ -55,6 +53,7 @@ struct Described {
     start: BTreeMap<i32, Found>,
     end: BTreeMap<i32, Found>,
     configs: Vec<DescribeConfigsResourceResult>,
+    compaction: Statuses,
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
@@ -98,7 +97,8 @@ async fn describe(client: &mut Client, name: &str) -> Result<Described, ClientEr
         configs.extend(result.configs);
     }
     configs.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(Described { topic, start, end, configs })
+    let compaction = compaction::ask(client, &topic).await?;
+    Ok(Described { topic, start, end, configs, compaction })
 }
 
 impl Described {
@@ -106,7 +106,7 @@ impl Described {
         let is_ottla = self.configs.iter().any(|config| config.name.starts_with(OWN_PREFIX));
         let policy = self.configs.iter().find(|config| &config.name == "cleanup.policy");
         let compacts = policy.and_then(|config| config.value.as_deref()).is_some_and(|value| value.contains("compact"));
-        (is_ottla && compacts).then_some(NOT_COMPACTING)
+        (is_ottla && compacts && self.compaction.is_empty() && !self.topic.is_internal).then_some(NOT_COMPACTING)
     }
 
     fn bounds(&self, partition: &MetadataResponsePartition) -> (i64, i64) {
@@ -138,6 +138,10 @@ impl Described {
         let rows: Vec<_> = topic.partitions.iter().map(row).collect();
         print_table(["PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "LOG-START", "HIGH-WATERMARK"], &rows)?;
         print_text("\n")?;
+        if !self.compaction.is_empty() {
+            compaction::print(&self.compaction)?;
+            print_text("\n")?;
+        }
         let shown = |config: &&DescribeConfigsResourceResult| all_configs || config.config_source == SOURCE_TOPIC;
         let rows: Vec<_> = self
             .configs
@@ -157,7 +161,8 @@ impl Described {
             json!({"partition": partition.partition_index, "leader": partition.leader_id,
                    "leader_epoch": partition.leader_epoch, "replicas": partition.replica_nodes,
                    "in_sync": partition.isr_nodes, "offline": partition.offline_replicas,
-                   "log_start_offset": start, "high_watermark": end})
+                   "log_start_offset": start, "high_watermark": end,
+                "compaction": self.compaction.get(&partition.partition_index)})
         };
         let config = |config: &DescribeConfigsResourceResult| {
             json!({"name": *config.name, "value": config.value.as_deref(), "source": source(config.config_source),

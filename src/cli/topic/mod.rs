@@ -2,6 +2,8 @@
 
 mod add_partitions;
 mod alter;
+mod compact;
+mod compaction;
 mod create;
 mod delete;
 mod describe;
@@ -35,6 +37,7 @@ enum Command {
     Alter(alter::Args),
     AddPartitions(add_partitions::Args),
     Trim(trim::Args),
+    Compact(compact::Args),
 }
 
 /// Runs `ottla topic ...`.
@@ -48,6 +51,7 @@ pub fn run(args: &Args) -> Exit {
             Command::Alter(args) => alter::run(args).await,
             Command::AddPartitions(args) => add_partitions::run(args).await,
             Command::Trim(args) => trim::run(args).await,
+            Command::Compact(args) => compact::run(args).await,
         }
     })
 }

@@ -90,6 +90,10 @@ impl Disk for MmapDisk {
         fs::create_dir_all(self.shared.path(dir)).map_err(explain)
     }
 
+    fn close_idle(&self) {
+        self.shared.files.close_sealed();
+    }
+
     fn list(&self, dir: &str) -> io::Result<Vec<DirEntry>> {
         check_dir(dir)?;
         if dir.is_empty() && id_of(&self.shared.root)? != self.shared.root_id {

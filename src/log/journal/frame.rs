@@ -5,11 +5,13 @@
 //! rise by one.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
 use crate::ids::{LogId, PartitionId, PartitionIndex, TopicId};
 use crate::log::checkpoint::{Checkpoint, FlushedPoint, decode_id, encode_id};
+use crate::log::cleaned::manifest::Manifest;
 use crate::log::codec::{Malformed, Reader, put_bytes};
 use crate::log::disk::DiskFile;
 use crate::protocol::batch::crc32c;
@@ -38,6 +40,7 @@ pub(super) enum Change {
     Purged(LogId),
     Mark(FlushedPoint),
     Checkpoint(Box<Checkpoint>),
+    Cleaned(Arc<Manifest>),
     Removed,
 }
 
@@ -77,6 +80,7 @@ impl Record {
             Self::Group(group, Change::Mark(_)) => (5, group),
             Self::Group(group, Change::Checkpoint(_)) => (6, group),
             Self::Group(group, Change::Removed) => (7, group),
+            Self::Group(group, Change::Cleaned(_)) => (8, group),
         };
         out.put_u8(tag);
         out.extend_from_slice(&group.topic.0);
@@ -87,6 +91,7 @@ impl Record {
             Self::Group(_, Change::Committed(id) | Change::Purged(id)) => encode_id(*id, out),
             Self::Group(_, Change::Mark(mark)) => mark.encode(out),
             Self::Group(_, Change::Checkpoint(checkpoint)) => checkpoint.encode(out),
+            Self::Group(_, Change::Cleaned(manifest)) => manifest.encode(out),
         }
     }
 
@@ -95,7 +100,7 @@ impl Record {
         if tag == 1 {
             return Ok(Self::Format(from.u32()?));
         }
-        if !(2..=7).contains(&tag) {
+        if !(2..=8).contains(&tag) {
             return Err(DecodeError::Newer(tag));
         }
         let group = PartitionId { topic: TopicId(from.array()?), partition: PartitionIndex(from.i32()?) };
@@ -105,7 +110,8 @@ impl Record {
             4 => Change::Purged(decode_id(from)?),
             5 => Change::Mark(FlushedPoint::decode(from)?),
             6 => Change::Checkpoint(Box::new(Checkpoint::decode(from)?)),
-            _ => Change::Removed,
+            7 => Change::Removed,
+            _ => Change::Cleaned(Arc::new(Manifest::decode(from)?)),
         };
         Ok(Self::Group(group, change))
     }

@@ -29,7 +29,7 @@ impl Priority {
         match change {
             Change::Vote(_) | Change::Removed => true,
             Change::Purged(_) => self != Self::Votes,
-            Change::Checkpoint(_) => matches!(self, Self::All | Self::Checkpoints),
+            Change::Checkpoint(_) | Change::Cleaned(_) => matches!(self, Self::All | Self::Checkpoints),
             Change::Mark(_) | Change::Committed(_) => self == Self::All,
         }
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::ids::{LogId, Offset, PartitionId, RaftIndex};
 use crate::log::checkpoint::{Checkpoint, FlushedPoint};
+use crate::log::cleaned::manifest::Manifest;
 use crate::log::epochs::EpochTable;
 use crate::log::journal::frame::{Change, Record};
 
@@ -33,6 +34,8 @@ pub struct GroupState {
     /// Sorted by index. A restart begins at the newest. The others are of rolls: the one that a lagging follower is
     /// sent now, and some to send when log start has moved. Their number does not depend on the log's length.
     pub checkpoints: Vec<Checkpoint>,
+    /// The cleaned segments, if the log was ever cleaned.
+    pub(in crate::log) cleaned: Option<Arc<Manifest>>,
     /// The highest log start for which a snapshot was asked for.
     snapshot_log_start: Offset,
 }
@@ -75,6 +78,7 @@ impl GroupState {
             Change::Purged(id) => self.purged = Some(id),
             Change::Mark(mark) => self.mark = Some(mark),
             Change::Checkpoint(checkpoint) => self.add(*checkpoint),
+            Change::Cleaned(manifest) => self.cleaned = Some(manifest),
             Change::Removed => *self = Self::default(),
         }
     }
@@ -161,6 +165,7 @@ impl GroupState {
         let mark = self.mark.map(Change::Mark);
         let checkpoints = self.checkpoints.iter().cloned().map(|it| Change::Checkpoint(Box::new(it)));
         let changes = vote.into_iter().chain(committed).chain(purged).chain(mark).chain(checkpoints);
+        let changes = changes.chain(self.cleaned.clone().map(Change::Cleaned));
         changes.map(move |change| Record::Group(group, change)).collect()
     }
 }
@@ -237,7 +242,7 @@ impl Deferred {
             Change::Committed(id) => waiting.committed = waiting.committed.or(Some(*id)),
             Change::Purged(id) => waiting.purged = waiting.purged.or(Some(*id)),
             Change::Mark(mark) => waiting.mark = waiting.mark.or(Some(*mark)),
-            Change::Vote(_) | Change::Checkpoint(_) | Change::Removed => {}
+            Change::Vote(_) | Change::Checkpoint(_) | Change::Cleaned(_) | Change::Removed => {}
         }
     }
 

@@ -28,7 +28,12 @@ impl Log {
     /// As for [`Log::read`]. Damage counts from the start of the range's first segment up to the last marker needed.
     pub fn aborted(&self, range: &Range<Offset>, high_watermark: Offset) -> Result<Vec<Aborted>, ReadError> {
         let (mut found, mut open) = (Vec::new(), BTreeMap::new());
-        for segment in self.segments_from(range.start, high_watermark)? {
+        // Cleaned segments have no aborted records.
+        let range = &(range.start.max(self.cleaned().end)..range.end);
+        if range.is_empty() {
+            return Ok(found);
+        }
+        for segment in self.segments_from(range.start, high_watermark)?.into_iter().filter(|it| it.cleaned.is_none()) {
             if segment.name.first_offset >= range.end && open.is_empty() {
                 break;
             }

@@ -101,7 +101,7 @@ impl Log {
     pub fn warm(&self, cold: ColdRange) -> Result<Vec<Damage>, ReadError> {
         let mut found = self.load_index(&cold.segment)?;
         if let Some((from, to)) = cold.bytes {
-            let term_at = |index| self.shared().epochs.term_at(index);
+            let term_at = |index| self.term_in(&cold.segment, index);
             let checked = cold.segment.check(from, to, &term_at)?;
             self.report_damage(&checked);
             found.extend(checked);
@@ -154,16 +154,16 @@ impl Log {
     pub(super) fn segments_from(&self, offset: Offset, visible_end: Offset) -> Result<Vec<Arc<Segment>>, ReadError> {
         let shared = self.shared();
         let visible_end = visible_end.min(shared.next_offset);
-        let first = shared.segments.first().map_or(shared.next_offset, |segment| segment.name.first_offset);
+        let first = shared.first_offset();
         if offset < first || offset > visible_end {
             return Err(ReadError::OutOfRange { offset, first, end: visible_end });
         }
         if offset == visible_end {
             return Ok(Vec::new());
         }
-        let at = shared.segment_of_offset(offset).expect("it is at or behind the first");
+
         let visible = |segment: &&Arc<Segment>| segment.name.first_offset < visible_end;
-        Ok(shared.segments[at..].iter().take_while(visible).cloned().collect())
+        Ok(shared.readable_from(offset).take_while(visible).cloned().collect())
     }
 
     /// Reads from one segment, from `from` on. With `whole`, the first batch may be larger than `max`.
@@ -220,7 +220,7 @@ impl Log {
     }
 
     /// Where the batch with this offset begins, or the segment's end if it has none. Blocks.
-    pub(super) fn find_offset(&self, segment: &Arc<Segment>, offset: Offset) -> Result<Point, ReadError> {
+    pub(in crate::log) fn find_offset(&self, segment: &Arc<Segment>, offset: Offset) -> Result<Point, ReadError> {
         self.load_index(segment)?;
         let (mut at, end) = {
             let state = segment.lock();

@@ -40,9 +40,22 @@ impl Log {
         timestamp: Timestamp,
         visible: Range<Offset>,
     ) -> Result<Option<TimedOffset>, ReadError> {
-        let segments = self.shared().segments.clone();
-        for segment in segments.iter().take_while(|segment| segment.name.first_offset < visible.end) {
-            if segment.lock().end.offset <= visible.start || self.max_timestamp_of(segment)? < timestamp {
+        self.despite_swaps(|| self.find_time(timestamp, &visible))
+    }
+
+    /// The segments with visible offsets, each with the first offset that readers get from it.
+    fn visible_segments(&self, visible: &Range<Offset>) -> Vec<(Arc<Segment>, Offset)> {
+        let shared = self.shared();
+        let segments =
+            shared.readable_from(visible.start).take_while(|segment| segment.name.first_offset < visible.end);
+        let first = |segment: &Segment| if segment.cleaned.is_some() { Offset(0) } else { shared.cleaned.state.end };
+        segments.map(|segment| (Arc::clone(segment), first(segment).max(segment.name.first_offset))).collect()
+    }
+
+    fn find_time(&self, timestamp: Timestamp, visible: &Range<Offset>) -> Result<Option<TimedOffset>, ReadError> {
+        for (segment, first) in &self.visible_segments(visible) {
+            let visible = visible.start.max(*first)..visible.end;
+            if self.max_timestamp_of(segment)? < timestamp {
                 continue;
             }
             let marks = segment.lock().index.as_ref().map(|index| {
@@ -68,26 +81,26 @@ impl Log {
     /// # Errors
     /// As for [`Log::offset_for_time`].
     pub fn max_timestamp(&self, visible: Range<Offset>) -> Result<Option<TimedOffset>, ReadError> {
-        let segments = self.shared().segments.clone();
-        let mut best: Option<(Timestamp, Arc<Segment>)> = None;
-        for segment in segments.iter().take_while(|segment| segment.name.first_offset < visible.end) {
+        self.despite_swaps(|| self.find_max_timestamp(&visible))
+    }
+
+    fn find_max_timestamp(&self, visible: &Range<Offset>) -> Result<Option<TimedOffset>, ReadError> {
+        let mut best: Option<(Timestamp, Arc<Segment>, Offset)> = None;
+        for (segment, first) in self.visible_segments(visible) {
             let end = segment.lock().end.offset;
-            if end <= visible.start {
-                continue;
+            let mut highest = self.max_timestamp_of(&segment)?;
+            if end > visible.end || first > segment.name.first_offset {
+                highest = highest_in(&segment, first..visible.end)?;
             }
-            let mut highest = self.max_timestamp_of(segment)?;
-            if end > visible.end {
-                highest = highest_below(segment, visible.end)?;
-            }
-            if highest > best.as_ref().map_or(NO_TIMESTAMP, |(timestamp, _)| *timestamp) {
-                best = Some((highest, Arc::clone(segment)));
+            if highest > best.as_ref().map_or(NO_TIMESTAMP, |(timestamp, ..)| *timestamp) {
+                best = Some((highest, segment, first));
             }
         }
-        let Some((highest, segment)) = best else { return Ok(None) };
+        let Some((highest, segment, first)) = best else { return Ok(None) };
         self.load_index(&segment)?;
         let from = segment.lock().index.as_ref().and_then(|index| index.seek_time(highest));
         let from = from.unwrap_or(Point::start_of(segment.name));
-        let wanted = |header: &BatchHeader| header.max_timestamp >= highest.0;
+        let wanted = |header: &BatchHeader| header.max_timestamp >= highest.0 && header.base_offset >= first.0;
         match find(&segment, from, visible.end, wanted)? {
             Some((at, _)) => record_in(&segment, at, &(Offset(0)..visible.end), |found| found >= highest.0),
             None => Ok(None),
@@ -134,10 +147,12 @@ fn find(
     Ok(None)
 }
 
-fn highest_below(segment: &Segment, visible_end: Offset) -> io::Result<Timestamp> {
+fn highest_in(segment: &Segment, offsets: Range<Offset>) -> io::Result<Timestamp> {
     let mut highest = NO_TIMESTAMP;
-    find(segment, Point::start_of(segment.name), visible_end, |header| {
-        highest = highest.max(Timestamp(header.max_timestamp));
+    find(segment, Point::start_of(segment.name), offsets.end, |header| {
+        if header.base_offset >= offsets.start.0 {
+            highest = highest.max(Timestamp(header.max_timestamp));
+        }
         false
     })?;
     Ok(highest)
@@ -161,7 +176,7 @@ fn record_in(
     let epoch = crate::log::entry::term_of(&header);
     let found =
         |offset: i64, timestamp: i64| TimedOffset { offset: Offset(offset), timestamp: Timestamp(timestamp), epoch };
-    if header.is_log_append_time() {
+    if header.is_log_append_time() && segment.cleaned.is_none() {
         return Ok(Some(found(header.base_offset.max(visible.start.0), header.max_timestamp)));
     }
     let batch = Bytes::copy_from_slice(walker.bytes(at.pos, header.size_bytes())?);

@@ -76,8 +76,8 @@ impl Files {
                 from => live.push((*name, from)),
             }
         }
-        // The raft cut is at or below log start, so no reader needs a file below it. The last file stays: it says where
-        // the log goes on.
+        // The raft cut is at or below log start or the cleaned end, so no reader needs a file below it. The last file
+        // stays: it says where the log goes on.
         let below = |next: &SegmentName| purged.is_some_and(|purged| next.first_index.0 <= purged.index.0 + 1);
         let dropped = live.windows(2).take_while(|pair| below(&pair[1].0)).count();
         gone.extend(live.drain(..dropped).map(|(name, _)| name));

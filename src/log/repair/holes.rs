@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::ids::{LogId, RaftIndex, Term};
 use crate::log::checkpoint::FlushedPoint;
+use crate::log::cleaned::manifest::CleanedFile;
 use crate::log::entry::{Fault, LostEntry, MIN_ENTRY_BYTES, Point};
 use crate::log::error::{Damage, LogError};
 use crate::log::journal::GroupState;
-use crate::log::name::{LOG, SegmentName};
+use crate::log::name::SegmentName;
 use crate::log::recovery::files::Files;
 use crate::log::recovery::scan::ScanResult;
-use crate::log::segment::{DamagedRange, path};
+use crate::log::segment::DamagedRange;
 
 /// A range of a log that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,14 +99,7 @@ impl Search<'_> {
     }
 
     fn hole(&self, segment: SegmentName, ends_file: bool, bad: DamagedRange) -> Hole {
-        let damage = Damage {
-            segment,
-            path: path(self.dir, segment, LOG),
-            position: bad.from.pos..bad.to.pos,
-            indexes: bad.from.index..bad.to.index,
-            offsets: bad.from.offset..bad.to.offset,
-            fault: bad.fault,
-        };
+        let damage = bad.in_file(self.dir, segment);
         let terms = self.terms(bad.from.index, bad.to.index);
         Hole { damage, ends_file, terms }
     }
@@ -168,6 +162,13 @@ impl Search<'_> {
 }
 
 impl Hole {
+    /// A hole in a cleaned segment, which keeps the length that the journal lists.
+    pub(super) fn of_cleaned(dir: &str, listed: &CleanedFile, bad: DamagedRange) -> Self {
+        let first = listed.term_at(bad.from.index).map(|term| (bad.from.index, term));
+        let terms = listed.terms.iter().copied().chain(first).collect();
+        Self { damage: bad.in_file(dir, listed.name), ends_file: false, terms }
+    }
+
     /// The lost entries that fill the hole: as many as there were, for as many offsets, in as many bytes unless the
     /// file ends with it.
     pub(in crate::log) fn entries(&self) -> Result<Vec<LostEntry>, LogError> {

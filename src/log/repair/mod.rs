@@ -4,6 +4,7 @@
 //! - `online`: other replicas lend the bytes that are damaged here.
 //! - `scrub`: reads everything once in a while, so that damage is found while other replicas can still help.
 
+mod cleaned;
 mod holes;
 pub(in crate::log) mod offline;
 pub(super) mod online;

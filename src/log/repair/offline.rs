@@ -19,9 +19,10 @@ use crate::log::entry::{LostEntry, Point, RaftEntryKind, kind_of, term_of};
 use crate::log::epochs::EpochTable;
 use crate::log::error::LogError;
 use crate::log::journal::GroupState;
-use crate::log::name::{DAMAGED, INDEX, LOG, directory};
+use crate::log::name::{DAMAGED, INDEX, LOG, cleaned_directory, directory};
 use crate::log::recovery::files::Files;
 use crate::log::recovery::scan::{Scan, ScanResult, Start};
+use crate::log::repair::cleaned;
 use crate::log::repair::holes::{Hole, Search};
 use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::path;
@@ -35,6 +36,7 @@ pub struct Examined {
     dir: String,
     files: Files,
     outcome: ScanResult,
+    read_bytes: u64,
     /// The newest checkpoint. A restart reads the entries behind it, which no durable state holds.
     checkpoint: Option<LogId>,
     /// The ranges that cannot be read, in the order of the log.
@@ -67,16 +69,21 @@ pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<E
     };
     let outcome = scan.run(Start { file: 0, at, last, epochs: EpochTable::default() })?;
     let search = Search { dir: &dir, files: &files, outcome: &outcome, marks: &marks, group };
-    let holes = search.holes();
+    let (mut holes, mut read_bytes) = (Vec::new(), outcome.read_bytes);
+    for listed in group.cleaned.iter().flat_map(|manifest| &manifest.files) {
+        holes.extend(cleaned::holes(disk, &cleaned_directory(id), listed)?);
+        read_bytes += listed.end.pos;
+    }
+    holes.extend(search.holes());
     let checkpoint = group.checkpoint().map(|checkpoint| checkpoint.id);
-    Ok(Examined { dir, files, outcome, checkpoint, holes })
+    Ok(Examined { dir, files, outcome, read_bytes, checkpoint, holes })
 }
 
 impl Examined {
     /// Returns how many bytes were read.
     #[must_use]
     pub fn read_bytes(&self) -> u64 {
-        self.outcome.read_bytes
+        self.read_bytes
     }
 
     /// Returns the last entry that was found.
@@ -145,8 +152,12 @@ impl Examined {
     }
 
     fn fill(&self, disk: &dyn Disk, hole: &Hole) -> Result<Option<String>, LogError> {
-        let name = hole.damage.segment;
-        let log = path(&self.dir, name, LOG);
+        let (name, dir) = (hole.damage.segment, directory_of(hole));
+        if dir != self.dir {
+            disk.create_dir_all(dir)?;
+            disk.sync_dir(&self.dir)?;
+        }
+        let log = path(dir, name, LOG);
         let file = match disk.open(&log, Open::Existing) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => disk.open(&log, Open::New)?,
             other => other?,
@@ -154,7 +165,7 @@ impl Examined {
         let position = hole.damage.position.clone();
         let stands = position.start < position.end.min(file.len()?);
         let kept_as = if stands { Some(self.keep(disk, file.as_ref(), hole)?) } else { None };
-        remove_if_there(disk, &path(&self.dir, name, INDEX))?;
+        remove_if_there(disk, &path(dir, name, INDEX))?;
         let mut pos = position.start;
         for lost in hole.entries()? {
             pos = write(file.as_ref(), pos, &lost)?;
@@ -163,7 +174,7 @@ impl Examined {
             file.set_len(pos)?;
         }
         file.sync()?;
-        disk.sync_dir(&self.dir)?;
+        disk.sync_dir(dir)?;
         Ok(kept_as)
     }
 
@@ -196,6 +207,10 @@ impl Examined {
         disk.sync_dir(&self.dir)?;
         Ok(to)
     }
+}
+
+fn directory_of(hole: &Hole) -> &str {
+    hole.damage.path.rsplit_once('/').map_or("", |(dir, _)| dir)
 }
 
 /// Writes a lost entry. Returns where it ends.

@@ -151,7 +151,8 @@ impl Log {
                 return Ok(known.unwrap_or(bad));
             }
             let mark = segment.lock().index.as_ref().and_then(|index| index.after(at.pos));
-            let to = segment.damage_end(at, fault, mark.unwrap_or(end), self.floor(at.index))?;
+            let floor = if segment.cleaned.is_some() { Term(0) } else { self.floor(at.index) };
+            let to = segment.damage_end(at, fault, mark.unwrap_or(end), floor)?;
             let bad = DamagedRange { to, ..bad };
             segment.lock().add_bad(bad);
             bad
@@ -177,7 +178,7 @@ impl Log {
     pub(super) fn read_intact(&self, segment: &Segment, at: Point, end: Point) -> io::Result<Option<(Bytes, Point)>> {
         let mut walker = EntryReader::entries(segment.file.as_ref(), end.pos);
         let Ok((header, next)) = walker.entry(at)? else { return Ok(None) };
-        let term = self.shared().epochs.term_at(at.index);
+        let term = self.term_in(segment, at.index);
         if term.is_some_and(|term| term != term_of(&header)) {
             return Ok(None);
         }
@@ -185,7 +186,8 @@ impl Log {
     }
 
     pub(super) fn is_live(&self, segment: &Arc<Segment>) -> bool {
-        self.shared().segments.iter().any(|it| Arc::ptr_eq(it, segment))
+        let shared = self.shared();
+        shared.cleaned.segments.iter().chain(&shared.segments).any(|it| Arc::ptr_eq(it, segment))
     }
 
     /// The lowest term that an entry can have.

@@ -3,7 +3,6 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use crate::ids::RaftIndex;
 use crate::log::entry::{Fault, Point, term_of};
 use crate::log::error::LogError;
 use crate::log::partition_log::Log;
@@ -59,7 +58,7 @@ impl Log {
                 at = bad.to;
                 continue;
             }
-            let term = self.shared().epochs.term_at(at.index);
+            let term = self.term_in(&segment, at.index);
             let fault = match walker.entry(at)? {
                 Ok((header, next)) if term.is_none_or(|term| term == term_of(&header)) => {
                     done.bytes += next.pos - at.pos;
@@ -81,28 +80,23 @@ impl Log {
         if is_over && at.index < end.index && !segment.lock().all_bad().iter().any(|bad| bad.from == at) {
             self.note_missing(&segment, at, end);
         }
-        done.next = if at.pos < upto { Some(ScrubPosition { segment, at }) } else { self.scrub_next(&segment) };
+        done.next = if at.pos < upto { Some(ScrubPosition { segment, at }) } else { self.scrub_behind(Some(&segment)) };
         Ok(done)
     }
 
     fn scrub_from(&self, from: Option<ScrubPosition>) -> Option<ScrubPosition> {
         match from {
             Some(place) if self.is_live(&place.segment) => Some(place),
-            Some(place) => self.scrub_behind(place.segment.name.first_index),
-            None => {
-                let first = self.shared().segments.first().cloned()?;
-                Some(ScrubPosition { at: Point::start_of(first.name), segment: first })
-            }
+            gone => self.scrub_behind(gone.as_ref().map(|place| &*place.segment)),
         }
     }
 
-    fn scrub_next(&self, segment: &Segment) -> Option<ScrubPosition> {
-        self.scrub_behind(segment.name.first_index)
-    }
-
-    fn scrub_behind(&self, index: RaftIndex) -> Option<ScrubPosition> {
+    /// The start of the segment behind one, or of the first: the cleaned ones, then Raft's.
+    fn scrub_behind(&self, segment: Option<&Segment>) -> Option<ScrubPosition> {
+        let place = |it: &Segment| (it.cleaned.is_none(), it.name.first_index, it.name.first_offset);
         let shared = self.shared();
-        let next = shared.segments.iter().find(|it| it.name.first_index > index)?;
+        let next =
+            shared.cleaned.segments.iter().chain(&shared.segments).find(|it| Some(place(it)) > segment.map(place))?;
         Some(ScrubPosition { segment: Arc::clone(next), at: Point::start_of(next.name) })
     }
 

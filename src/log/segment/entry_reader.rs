@@ -10,7 +10,7 @@ use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 const HEADER_WINDOW: usize = 16 << 10;
 /// Bytes to read ahead for whole entries.
 const SCAN_WINDOW: usize = 1 << 20;
-/// Bytes to read ahead for the scrub, for which no client waits.
+/// Bytes to read ahead for the scrub and the cleaner, for which no client waits.
 const DEVICE_WINDOW: usize = 256 << 10;
 
 /// See the module's documentation.
@@ -34,6 +34,11 @@ impl<'a> EntryReader<'a> {
 
     pub(in crate::log) fn entries(file: &'a dyn DiskFile, end: u64) -> Self {
         Self { window: SCAN_WINDOW, ..Self::headers(file, end) }
+    }
+
+    /// Walks over whole entries, and reads little ahead: the caller stops soon.
+    pub(in crate::log) fn in_steps(file: &'a dyn DiskFile, end: u64) -> Self {
+        Self { window: DEVICE_WINDOW, ..Self::headers(file, end) }
     }
 
     /// Walks over whole entries as the device holds them.

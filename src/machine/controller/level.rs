@@ -13,8 +13,10 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// Adds transactions, and the level itself to the controller's state.
     pub const TRANSACTIONS: Self = Self(2);
+    /// Adds compaction.
+    pub const COMPACTION: Self = Self(3);
     /// The highest level that this version knows. A build for tests knows one more, as a later version will.
-    pub const NEWEST: Self = Self(Self::TRANSACTIONS.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+    pub const NEWEST: Self = Self(Self::COMPACTION.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster level")?.try_into() {

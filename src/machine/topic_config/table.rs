@@ -12,8 +12,7 @@ pub static DEFINITIONS: &[Definition] = &[
         default: "delete",
         valid: Validator::ListOf(&["compact", "delete"]),
         doc: "What becomes of old segments: `delete` removes them by age and size, `compact` keeps the \
-              last record of each key. Compaction is accepted and does not run yet; a compacted topic \
-              is never deleted by time. Empty: everything stays.",
+              last record of each key. Empty: everything stays.",
     },
     Definition {
         name: "compression.gzip.level",

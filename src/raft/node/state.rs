@@ -191,6 +191,12 @@ impl Node {
         self.liveness().is_alive(broker)
     }
 
+    /// Whether the brokers of all voters of a group are heard.
+    pub(in crate::raft) fn hears_all_voters(&self, group: PartitionId) -> bool {
+        let voters = self.voters.lock().get(&group).cloned();
+        voters.iter().flatten().all(|voter| self.is_alive(voter.broker))
+    }
+
     /// Whether the cluster has other brokers, heard or not.
     #[must_use]
     pub fn has_peers(&self) -> bool {

@@ -28,7 +28,7 @@ use super::session::{self, Answer};
 use super::wire::{self, Malformed, Target};
 use super::{CHUNK_BYTES, proto};
 use crate::ids::{PartitionId, ReplicaId, Term};
-use crate::log::Checkpoint;
+use crate::log::{Checkpoint, Log};
 use crate::protocol::batch::crc32c;
 use crate::raft::types::{RaftLogId, TypeConfig, encode_vote};
 use crate::sync::Mutex;
@@ -42,6 +42,7 @@ pub struct GroupNetwork {
     votes: Arc<dyn VotePolicy>,
     group: PartitionId,
     known: Arc<Known>,
+    log: Option<Arc<Log>>,
 }
 
 /// What followers had acknowledged to a leader that wakes, until its new core has been told.
@@ -51,7 +52,12 @@ impl GroupNetwork {
     /// The network of `group`, over the links to its peers.
     #[must_use]
     pub fn new(peers: Arc<Peers>, votes: Arc<dyn VotePolicy>, group: PartitionId) -> Self {
-        Self { peers, votes, group, known: Arc::default() }
+        Self { peers, votes, group, known: Arc::default(), log: None }
+    }
+
+    /// Has snapshots say whether this log's cleaned segments belong to them.
+    pub(in crate::raft) fn with_log(self, log: &Arc<Log>) -> Self {
+        Self { log: Some(Arc::clone(log)), ..self }
     }
 
     /// Has the next probe of each of these followers answered here, with the last entry that it holds.
@@ -71,6 +77,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetwork {
             target: Target { group: self.group, replica },
             is_refused: Arc::default(),
             known: Some(Arc::clone(&self.known)),
+            log: self.log.clone(),
         }
     }
 
@@ -89,6 +96,7 @@ pub struct Peer {
     is_refused: Arc<AtomicBool>,
     /// Not for heartbeats, whose answers renew the lease.
     known: Option<Arc<Known>>,
+    log: Option<Arc<Log>>,
 }
 
 impl Peer {
@@ -154,6 +162,8 @@ impl Peer {
             vote: encode_vote(&vote),
             size_bytes: u64::try_from(encoded.len()).expect("a length fits"),
             crc: crc32c(&[&encoded]),
+            // Otherwise it lies at or below log start.
+            is_cleaned: self.log.as_ref().is_some_and(|log| log.cleaned().end >= snapshot.next_offset),
         };
         let first = proto::SnapshotChunk { head: Some(head), data: Bytes::new() };
         let parts = (0..encoded.len()).step_by(CHUNK_BYTES).map(move |from| {

@@ -44,6 +44,11 @@ pub struct Behind {
 pub trait ReplicaHandle: Send + Sync {
     /// Its identity.
     fn replica(&self) -> ReplicaId;
+    /// Its log, if peers may copy from it.
+    fn log(&self) -> Option<Arc<Log>> {
+        None
+    }
+
     /// Its state.
     fn standing(&self) -> ReplicaState;
     /// The term that it had voted in when its core was started: its term at least, until the core reports one.

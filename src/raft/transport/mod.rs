@@ -8,7 +8,7 @@
 //! - [`beats`]: the thread for beats, which no other work delays.
 //! - [`client`]: openraft's network, over a [`link`] to each peer ([`Peers`]).
 //! - [`service`]: the server's side, which hands messages to the groups that are open here ([`Groups`]).
-//! - `lending`: bytes of a log, for a replica on whose disk they are damaged.
+//! - `lending`: bytes of a log, for a replica on whose disk they are damaged. `cleaned`: the same for cleaned segments.
 //! - [`wire`]: openraft's messages to and from those on the wire.
 //!
 //! No message creates a group: one for a replica that is not open here is refused.
@@ -16,6 +16,7 @@
 use std::time::Duration;
 
 pub mod beats;
+pub(crate) mod cleaned;
 pub mod client;
 mod disconnects;
 pub mod groups;

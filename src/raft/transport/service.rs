@@ -18,8 +18,9 @@ use super::proto::refusal::Reason;
 use super::proto::replication_server::{Replication, ReplicationServer};
 use super::proto::{self, vote_request::Kind};
 use super::wire::{self, Malformed};
-use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX, lending};
-use crate::ids::{BrokerId, Incarnation, PartitionId, ReplicaId, Term};
+use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX, cleaned, lending};
+use crate::flaws::Flaw;
+use crate::ids::{BrokerId, Incarnation, Offset, PartitionId, ReplicaId, Term};
 use crate::log::{Checkpoint, LogError};
 use crate::protocol::batch::crc32c;
 use crate::raft::node::Node;
@@ -174,6 +175,12 @@ impl Replication for Service {
         }
         let snapshot = Checkpoint::from_bytes(bytes.into())
             .ok_or_else(|| Status::invalid_argument("a snapshot that cannot be read"))?;
+        if let Some(log) =
+            member.log().filter(|_| head.is_cleaned && !self.node.flaws().has(Flaw::SnapshotWithoutCleaned))
+        {
+            let copied = cleaned::copy_for_snapshot(&self.node, &log, vote.leader_id.voted_for, &snapshot);
+            copied.await.map_err(Status::unavailable)?;
+        }
         let vote = member.install(vote, snapshot).await.map_err(Status::unavailable)?;
         Ok(Response::new(proto::SnapshotReply { vote: encode_vote(&vote) }))
     }
@@ -181,6 +188,17 @@ impl Replication for Service {
     async fn lend(&self, request: Request<proto::LendRequest>) -> Result<Response<proto::LendReply>, Status> {
         self.check(&request)?;
         lending::lend(self.node.groups(), request.into_inner()).await.map(Response::new)
+    }
+
+    async fn lend_cleaned(
+        &self,
+        request: Request<proto::LendCleanedRequest>,
+    ) -> Result<Response<proto::LendCleanedReply>, Status> {
+        self.check(&request)?;
+        let proto::LendCleanedRequest { target, first, end } = request.into_inner();
+        let member = self.member(target).map_err(|(_, text)| Status::not_found(text))?;
+        let log = member.log().ok_or_else(|| Status::not_found("the replica has no log"))?;
+        cleaned::lend(&self.node, log, Offset(first)..Offset(end)).await.map(Response::new)
     }
 
     async fn end(&self, request: Request<proto::EndRequest>) -> Result<Response<proto::EndReply>, Status> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::alter::refused;
+use super::compaction;
 use crate::ids::BrokerId;
 use crate::machine::controller::configs::DRAIN;
 use crate::machine::controller::names::check_name;
@@ -57,6 +58,9 @@ fn result(call: &Call, resource: DescribeConfigsResource, described: Described) 
     if let Some(keys) = resource.configuration_keys.filter(|keys| !keys.is_empty()) {
         let keys: BTreeSet<_> = keys.into_iter().collect();
         configs.retain(|config| keys.contains(&config.name));
+        if resource.resource_type == TOPIC && keys.contains(&Text::from(compaction::STATUS)) {
+            configs.extend(compaction::describe(&call.context, &resource.resource_name));
+        }
     }
     DescribeConfigsResult {
         error_code,

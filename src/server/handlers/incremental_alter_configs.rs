@@ -1,6 +1,7 @@
 //! IncrementalAlterConfigs: sets, deletes, appends to or subtracts from single entries of a configuration (KIP-339).
 
 use super::alter::{self, BROKER, Outcome};
+use super::compaction::{COMPACT, request_cleaning};
 use crate::ids::BrokerId;
 use crate::machine::controller::Controller;
 use crate::machine::controller::configs::{Change, GIVEN_UP};
@@ -40,6 +41,14 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
         return give_up(call, &resource, validate_only).await;
     }
     alter::check_resource(call, resource_type, name, &names)?;
+    if resource_type != BROKER && names.contains(&COMPACT) {
+        return match &resource.configs[..] {
+            [one] if one.config_operation == SET && one.value.as_deref() == Some("now") => {
+                request_cleaning(&call.context, name, validate_only)
+            }
+            _ => Err((ErrorCode::INVALID_REQUEST, format!("{COMPACT} is set to now, and with nothing else."))),
+        };
+    }
     // Each broker keeps its own replication rates: the controller has none.
     let is_rate =
         |config: &&AlterableConfig| resource_type == BROKER && !name.is_empty() && rate(&config.name).is_some();

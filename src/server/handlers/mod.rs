@@ -9,6 +9,7 @@ pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod api_versions;
 pub mod batch_sampler;
+pub mod compaction;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
 mod coordinator_topics;

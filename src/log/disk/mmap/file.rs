@@ -162,6 +162,10 @@ impl DiskFile for MmapFile {
         self.entry.sync()
     }
 
+    fn close_when_idle(&self) {
+        self.entry.is_sealed.store(true, Ordering::Relaxed);
+    }
+
     fn keep_open(&self) {
         self.entry.is_kept.store(true, Ordering::Relaxed);
     }

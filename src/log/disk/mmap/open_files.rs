@@ -55,6 +55,8 @@ pub(super) struct SharedFile {
     pub(super) open: Mutex<OpenState>,
     /// Whether its descriptor stays open.
     pub(super) is_kept: AtomicBool,
+    /// Whether its descriptor is closed when idle, however few are open.
+    pub(super) is_sealed: AtomicBool,
     file_used: AtomicBool,
     map_used: AtomicBool,
     /// Counts changes, when they begin and when they end. The descriptor stays open while this is not `synced`.
@@ -138,6 +140,12 @@ impl Cache {
         let before = queue.len();
         queue.retain(|entry| entry.upgrade().is_some_and(|entry| !entry.close_synced()));
         queue.len() < before
+    }
+
+    /// Closes the sealed files that were not used since the last look.
+    pub(super) fn close_sealed(&self) {
+        let stays = |entry: Arc<SharedFile>| !(entry.is_sealed.load(Ordering::Relaxed) && entry.close_idle_file());
+        self.queue.lock().retain(|entry| entry.upgrade().is_some_and(stays));
     }
 
     fn put_back(&self, entry: Weak<SharedFile>) {
@@ -241,6 +249,7 @@ impl SharedFile {
             place: Mutex::new(FileName { path: path.to_owned(), removed: false }),
             open: Mutex::new(OpenState { file, map: None }),
             is_kept: AtomicBool::new(false),
+            is_sealed: AtomicBool::new(false),
             file_used: AtomicBool::new(true),
             map_used: AtomicBool::new(false),
             written: AtomicU64::new(0),

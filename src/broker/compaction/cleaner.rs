@@ -1,0 +1,171 @@
+//! The cleaner: makes one pass after the other, each over the dirtiest log that has a cleaning to carry out.
+//!
+//! It works on the disk's background thread in short steps, and rests for as long as they take. So it has half of one
+//! core and of the disk's time at most, however fast these are.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use rand::Rng;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Duration, Instant, sleep_until};
+
+use crate::broker::partitions::Partitions;
+use crate::broker::retry::RetryPause;
+use crate::broker::tasks::stopped;
+use crate::config::Config;
+use crate::ids::PartitionId;
+use crate::log::LogError;
+use crate::log::cleaned::{CleanError, CleanOptions, Pass};
+use crate::log::disk::Lane;
+use crate::raft::blocking::{on_disk, swap};
+use crate::replica::{Replica, log_config};
+use crate::sync::Mutex;
+
+const STEP_BYTES: u64 = 4 << 20;
+/// The pauses before a pass that has failed is tried again, apart from the time that it took.
+const AGAIN_AFTER: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(30);
+/// A cleaned segment spans this part of `retention.ms` at most, unless it is made from a single segment.
+const RETENTION_PARTS: i64 = 8;
+/// A timer wakes up to this much late, which counts as rest.
+const TIMER_SLACK: Duration = Duration::from_millis(2);
+
+pub(in crate::broker) struct Cleaner {
+    pub(super) partitions: Arc<Partitions>,
+    memory_bytes: usize,
+    bytes_per_second: u64,
+    queue: Mutex<Queue>,
+    wake: Notify,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// With their dirty ratios.
+    waiting: BTreeMap<PartitionId, u32>,
+    running: Option<PartitionId>,
+    /// Partitions whose last pass has failed, and why.
+    blocked: BTreeMap<PartitionId, (RetryPause, String)>,
+}
+
+impl Cleaner {
+    pub(in crate::broker) fn new(partitions: &Arc<Partitions>, config: &Config) -> Arc<Self> {
+        Arc::new(Self {
+            partitions: Arc::clone(partitions),
+            memory_bytes: usize::try_from(config.compaction.memory_bytes).unwrap_or(usize::MAX),
+            bytes_per_second: config.compaction.bytes_per_second,
+            queue: Mutex::default(),
+            wake: Notify::new(),
+        })
+    }
+
+    /// Queues a partition for a pass, unless it pauses. Returns why its last pass has failed, if it has.
+    pub(super) fn add(&self, id: PartitionId, dirty_ratio: u32) -> Option<String> {
+        let mut queue = self.queue.lock();
+        let blocked = queue.blocked.get(&id).cloned();
+        if queue.running != Some(id) && blocked.as_ref().is_none_or(|(pause, _)| pause.until <= Instant::now()) {
+            queue.waiting.insert(id, dirty_ratio);
+            drop(queue);
+            self.wake.notify_one();
+        }
+        blocked.map(|(_, why)| why)
+    }
+
+    /// Forgets the failures of a partition that needs no pass.
+    pub(super) fn forget(&self, id: PartitionId) {
+        self.queue.lock().blocked.remove(&id);
+    }
+
+    pub(super) fn is_running(&self, id: PartitionId) -> bool {
+        self.queue.lock().running == Some(id)
+    }
+
+    /// Cleans until `stop` turns true.
+    pub(in crate::broker) async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+        loop {
+            tokio::select! {
+                biased;
+                () = stopped(&mut stop) => return,
+                () = self.clean_next() => {}
+            }
+        }
+    }
+
+    async fn clean_next(&self) {
+        let next = {
+            let queue = &mut *self.queue.lock();
+            queue.running = queue.waiting.iter().max_by_key(|(_, ratio)| **ratio).map(|(id, _)| *id);
+            queue.running.filter(|id| queue.waiting.remove(id).is_some())
+        };
+        let Some(id) = next else { return self.wake.notified().await };
+        let Some(replica) = self.partitions.replicas.get(id) else { return };
+        let began = Instant::now();
+        let passed = self.pass(&replica).await;
+        self.partitions.metrics.compaction.took(began.elapsed());
+        match passed {
+            Ok(()) => self.forget(id),
+            Err(CleanError::Superseded | CleanError::Log(LogError::Closed)) => return,
+            Err(error) => self.block(id, &error, began.elapsed()),
+        }
+        self.queue.lock().running = None;
+        self.partitions.compaction_due.add(id);
+    }
+
+    fn block(&self, id: PartitionId, error: &CleanError, took: Duration) {
+        let why = match error {
+            CleanError::Room(bytes) => format!("{bytes} free bytes on the disk"),
+            CleanError::Log(LogError::Damaged(damage)) => format!("a repair: {damage}"),
+            error => format!("the disk: {error}"),
+        };
+        let last = self.queue.lock().blocked.get(&id).cloned();
+        if last.as_ref().is_none_or(|(_, before)| *before != why) {
+            tracing::warn!(partition = %id, waits_for = why, "a cleaning is postponed");
+        }
+        let pause = RetryPause::after(last.map(|(pause, _)| pause), AGAIN_AFTER, Instant::now() + took);
+        self.queue.lock().blocked.insert(id, (pause, why));
+    }
+
+    async fn pass(&self, replica: &Replica) -> Result<(), CleanError> {
+        let (log, cleaning, metrics) = (replica.log(), replica.cleaning(), &self.partitions.metrics.compaction);
+        if cleaning.is_done(log.cleaned()) {
+            return Ok(());
+        }
+        // The journal is about to name offsets of this log (`durable-before-named`).
+        replica.group().flushed().await.map_err(|_| LogError::Closed)?;
+        log.mark_flushed();
+        let (mut pass, mut next) = (Box::new(Pass::begin(log, cleaning, self.options(replica))?), Instant::now());
+        loop {
+            let began = Instant::now();
+            let stepped = on_disk(&log.disk(), Lane::Background, move || pass.step().map(|step| (pass, step))).await;
+            let step;
+            (pass, step) = stepped.map_err(|_| LogError::Failed)??;
+            metrics.stepped(step.read_bytes, step.written_bytes);
+            let nanos =
+                (step.read_bytes + step.written_bytes).saturating_mul(1_000_000_000).checked_div(self.bytes_per_second);
+            let start = if began - next < TIMER_SLACK { next } else { began };
+            next = start + Duration::from_nanos(nanos.unwrap_or(0)).max(2 * began.elapsed());
+            if let Some(next) = step.swap {
+                swap(log, next).await?;
+            }
+            if next > Instant::now() {
+                sleep_until(next).await;
+            }
+            if step.is_last {
+                metrics.passed();
+                return Ok(());
+            }
+        }
+    }
+
+    fn options(&self, replica: &Replica) -> CleanOptions {
+        let (topic, secret) = (replica.config(), self.partitions.random.lock().random());
+        CleanOptions {
+            memory_bytes: self.memory_bytes,
+            step_bytes: STEP_BYTES,
+            segment_bytes: log_config(&topic).segment_bytes,
+            span_ms: topic.retention_ms.filter(|_| topic.delete).map(|ms| ms / RETENTION_PARTS),
+            secret,
+            flaws: self.partitions.node.flaws(),
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Visits compacted partitions: each round those in which something goes on, and all now and then, since records age.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::cleaner::Cleaner;
+use super::visit::{Visit, Visited};
+use crate::broker::env::Tuning;
+use crate::broker::tasks::stopped;
+use crate::ids::PartitionId;
+use crate::metrics::CompactionFigures;
+
+/// One in so many rounds visits all: as often as Kafka's `log.cleaner.backoff.ms`.
+const FULL_ROUND: u32 = 15;
+const VISITS_AT_ONCE: usize = 64;
+
+/// Makes rounds until `stop` turns true.
+pub(in crate::broker) async fn run(cleaner: Arc<Cleaner>, tuning: Tuning, mut stop: watch::Receiver<bool>) {
+    let (partitions, mut ticks) = (&cleaner.partitions, interval(tuning.compaction_round));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut known, mut round) = (BTreeMap::<PartitionId, Visited>::new(), 0);
+    loop {
+        let is_round = tokio::select! {
+            biased;
+            () = stopped(&mut stop) => return,
+            _ = ticks.tick(), if !known.is_empty() => true,
+            () = partitions.compaction_due.added.notified() => false,
+        };
+        let mut due = partitions.compaction_due.take();
+        if is_round {
+            round = (round + 1) % FULL_ROUND;
+            due.extend(known.iter().filter(|(_, last)| round == 0 || !last.is_settled).map(|(id, _)| *id));
+        }
+        let mut visits = Vec::new();
+        for id in due {
+            let last = known.remove(&id).unwrap_or_default();
+            match partitions.replicas.get(id).filter(|replica| replica.is_compacted()) {
+                Some(replica) => visits.push(Visit {
+                    cleaner: Arc::clone(&cleaner),
+                    replica,
+                    cut_patience: tuning.cut_patience,
+                    last,
+                }),
+                None => cleaner.forget(id),
+            }
+        }
+        known.extend(
+            futures::stream::iter(visits).map(Visit::run).buffer_unordered(VISITS_AT_ONCE).collect::<Vec<_>>().await,
+        );
+        if is_round || known.is_empty() {
+            let figures = known.values().map(|last| last.figures);
+            partitions.metrics.compaction.show(figures.fold(CompactionFigures::default(), CompactionFigures::with));
+        }
+    }
+}

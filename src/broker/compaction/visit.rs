@@ -1,0 +1,228 @@
+//! One visit to a compacted partition. A leader notes how far all replicas are, and decides on the next cleaning. Each
+//! replica queues for the cleaner, and gives up the segments that it needs no more.
+
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant, timeout};
+
+use super::cleaner::Cleaner;
+use crate::broker::retry::STEP_PATIENCE;
+use crate::ids::{BrokerId, Offset, PartitionId, Timestamp};
+use crate::log::LogError;
+use crate::log::cleaned::{Cleaning, Dirty};
+use crate::log::disk::Lane;
+use crate::machine::compaction::{CompactionState, dirty_ratio};
+use crate::machine::controller::{Controller, Level};
+use crate::machine::partition::Command;
+use crate::metrics::CompactionFigures;
+use crate::raft::blocking::{on_disk, swap};
+use crate::raft::transport::cleaned::cleaned_end;
+use crate::replica::Replica;
+
+/// What one visit leaves for the next.
+#[derive(Default)]
+pub(super) struct Visited {
+    /// Whether only a write or the time can bring more work.
+    pub(super) is_settled: bool,
+    pub(super) figures: CompactionFigures,
+    /// An offset that is cleaned here, and since when the Raft cut waits to get there.
+    cut_waits: Option<(Offset, Instant)>,
+    /// When `max.compaction.lag.ms` last brought a cleaning on.
+    overdue: Option<Instant>,
+    /// How many requests of operators the last cleaning answers.
+    requests: u32,
+}
+
+pub(super) struct Visit {
+    pub(super) cleaner: Arc<Cleaner>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) cut_patience: Duration,
+    pub(super) last: Visited,
+}
+
+impl Visit {
+    pub(super) async fn run(mut self) -> (PartitionId, Visited) {
+        self.last.is_settled = false;
+        if let Err(error) = self.visit().await {
+            tracing::debug!(partition = %self.replica.id(), %error, "compaction could not look at a log; it is tried again");
+        }
+        (self.replica.id(), self.last)
+    }
+
+    async fn visit(&mut self) -> Result<(), LogError> {
+        let (id, log) = (self.replica.id(), Arc::clone(self.replica.log()));
+        // A swap would make a pass begin again.
+        if let Some(expired) = log.cleaned_before(self.replica.log_start()).filter(|_| !self.cleaner.is_running(id)) {
+            // If it fails, the next visit finds the same segments.
+            drop(swap(&log, expired).await);
+        }
+        let (leads, was_done) = (self.replica.term().is_some(), self.is_done());
+        let answered = if was_done { std::mem::take(&mut self.last.requests) } else { 0 };
+        let behind = if leads { self.note_cleaned().await } else { None };
+        let is_cut = self.move_cut();
+        let mut dirty = self.dirty().await?;
+        let mut waits_for = None;
+        if leads && was_done {
+            waits_for = self.decide(&mut dirty, answered).await?.map(str::to_owned);
+        }
+        let (is_done, cleaned_bytes) = (self.is_done(), log.cleaned_bytes());
+        let ratio = dirty_ratio(&dirty, cleaned_bytes);
+        let blocked = if is_done { None } else { self.cleaner.add(id, ratio) };
+        if is_done {
+            self.cleaner.forget(id);
+            waits_for = behind.map(|broker| format!("broker {broker} to clean")).or(waits_for);
+        } else {
+            waits_for = blocked.clone().or(Some("the cleaner".to_owned()));
+        }
+        let (end, cleaned) = (log.cleaned().end, self.state().cleaned());
+        self.replica.set_compaction_status(|status| {
+            (status.cleaned_bytes, status.dirty_bytes, status.cleaned_end) = (cleaned_bytes, dirty.bytes, end.0);
+            (status.last_cleaning_ms, status.waits_for) = (cleaned.map(|(_, at)| at.0), waits_for);
+            (status.is_blocked, status.requests) = (blocked.is_some(), status.requests.saturating_sub(answered));
+            self.last.is_settled = is_done && is_cut && behind.is_none() && (status.requests == 0 || !leads);
+        });
+        let age_ms = dirty.since.and_then(|since| u64::try_from(self.now().0 - since.0).ok()).unwrap_or(0);
+        let figures = CompactionFigures {
+            dirty_bytes: dirty.bytes,
+            dirty_ratio: ratio,
+            oldest_dirty: Duration::from_millis(age_ms),
+            blocked: blocked.is_some().into(),
+        };
+        self.last.figures =
+            if self.replica.config().compact || !is_done { figures } else { CompactionFigures::default() };
+        Ok(())
+    }
+
+    fn now(&self) -> Timestamp {
+        self.cleaner.partitions.clock.now()
+    }
+
+    fn state(&self) -> CompactionState {
+        self.replica.machine().lock().compaction().clone()
+    }
+
+    fn is_done(&self) -> bool {
+        self.replica.cleaning().is_done(self.replica.log().cleaned())
+    }
+
+    async fn dirty(&self) -> Result<Dirty, LogError> {
+        let (log, marks) = (Arc::clone(self.replica.log()), self.replica.watermarks());
+        let lag = Some(self.replica.config().compaction.min_lag_ms).filter(|lag| *lag > 0);
+        let older_than = lag.map(|lag| Timestamp(self.now().0.saturating_sub(lag)));
+        let looked =
+            on_disk(&log.disk(), Lane::Background, move || log.dirty(marks.log_start..marks.last_stable(), older_than))
+                .await;
+        looked.map_err(|_| LogError::Closed)?
+    }
+
+    /// Returns whether a command was applied in time.
+    async fn propose(&self, command: Command) -> bool {
+        timeout(STEP_PATIENCE, self.replica.command(command.encode())).await == Ok(Ok(()))
+    }
+
+    /// Appends how far all replicas have cleaned, if that is news. Returns a broker that is behind this one.
+    async fn note_cleaned(&self) -> Option<BrokerId> {
+        let (node, group) = (&self.cleaner.partitions.node, self.replica.group());
+        let noted = self.state().cleaned().map_or(Offset(0), |(upto, _)| upto);
+        let (mut lowest, mut behind) = (self.replica.log().cleaned().end, None);
+        for other in group.others() {
+            if lowest <= noted {
+                break;
+            }
+            if !node.is_alive(other.broker) {
+                return Some(other.broker);
+            }
+            let told = timeout(STEP_PATIENCE, cleaned_end(node, group.id(), other)).await;
+            let end = told.ok().and_then(Result::ok).unwrap_or(noted);
+            if end < lowest {
+                (lowest, behind) = (end, Some(other.broker));
+            }
+        }
+        if lowest > noted {
+            self.propose(Command::Cleaned(lowest, self.now())).await;
+        }
+        behind
+    }
+
+    /// Lets Raft's log be purged as far as no other replica needs it. Returns whether that is all that is cleaned.
+    fn move_cut(&mut self) -> bool {
+        let (log, now) = (self.replica.log(), Instant::now());
+        let mut limit = self.state().cleaned().map_or(Offset(0), |(upto, _)| upto);
+        if self.fills_replica() {
+            // Behind the next cut it would need another copy.
+            (limit, self.last.cut_waits) = (Offset(0), None);
+        }
+        if let Some((upto, _)) =
+            self.last.cut_waits.take_if(|(upto, since)| *upto <= limit || now - *since >= self.cut_patience)
+        {
+            limit = limit.max(upto);
+        }
+        let (has_moved, cleaned) = (log.allow_cut(limit), log.cleaned());
+        // The checkpoint of the roll may have become durable only after the last purge.
+        let roll = self.cleaner.partitions.journal.snapshot(log.id(), cleaned.cut_limit);
+        if has_moved || roll.is_some_and(|roll| roll.next_offset > Offset(0) && Some(roll.id) > log.state().purged) {
+            self.replica.purge_soon();
+        }
+        if cleaned.cut_limit < cleaned.end {
+            self.last.cut_waits.get_or_insert((cleaned.end, now));
+        }
+        cleaned.cut_limit == cleaned.end
+    }
+
+    /// Whether this replica leads, and hears one that is new or behind the Raft cut.
+    fn fills_replica(&self) -> bool {
+        let (members, cut) = (self.replica.group().members(), self.replica.log().state().purged.map(|cut| cut.index));
+        let mut filled = members.held.iter().filter(|(other, held)| members.learners.contains(other) || **held < cut);
+        filled.any(|(other, _)| self.cleaner.partitions.node.is_alive(other.broker))
+    }
+
+    /// Proposes a cleaning if one is due. Otherwise returns what it waits for.
+    async fn decide(&mut self, dirty: &mut Dirty, answered: u32) -> Result<Option<&'static str>, LogError> {
+        let (topic, log, now) = (self.replica.config(), Arc::clone(self.replica.log()), self.now());
+        let (config, requests) = (topic.compaction, self.replica.compaction_status().requests.saturating_sub(answered));
+        if !topic.compact {
+            self.last.requests = requests;
+            return Ok(Some("cleanup.policy=compact"));
+        }
+        if self.cleaner.partitions.controller.read(Controller::level) < Level::COMPACTION {
+            return Ok(Some("`ottla cluster upgrade`"));
+        }
+        // Records that are old when they arrive, as in an import, do not bring a cleaning on at each visit.
+        let pause = Duration::from_millis(config.max_lag_ms.unsigned_abs() / 2);
+        let is_overdue = dirty.bytes > 0
+            && config.is_overdue(dirty.since, now)
+            && self.last.overdue.is_none_or(|at| at.elapsed() >= pause);
+        let has_active = log.active_start().is_some_and(|(_, first)| first < log.state().log_end_offset);
+        if has_active && (requests > 0 || (is_overdue && config.is_overdue(dirty.active_since, now))) {
+            let rolled = Arc::clone(&log);
+            match on_disk(&log.disk(), Lane::Background, move || rolled.roll()).await.map_err(|_| LogError::Closed)? {
+                // Cleaning the sealed segments may make room.
+                Ok(()) | Err(LogError::Full) => *dirty = self.dirty().await?,
+                Err(error) => return Err(error),
+            }
+        }
+        let (state, marks) = (self.state(), self.replica.watermarks());
+        let horizon = state.horizon(&config, now, marks.last_stable());
+        let expires = horizon > state.cleaning().horizon && log.first_expiring().is_some_and(|first| first < horizon);
+        let is_due = requests > 0 || is_overdue || dirty_ratio(dirty, log.cleaned_bytes()) > config.dirty_ratio;
+        if expires || (is_due && dirty.cleanable_end.is_some()) {
+            let upto = dirty.cleanable_end.filter(|_| is_due).unwrap_or(log.cleaned().end).max(horizon);
+            if !self
+                .propose(Command::Clean(Cleaning { upto, horizon, high_watermark: marks.high_watermark.max(upto) }))
+                .await
+            {
+                return Ok(Some("a majority of its replicas"));
+            }
+        }
+        self.last.requests = requests;
+        self.last.overdue = is_overdue.then(Instant::now).or(self.last.overdue);
+        let is_held = log.active_start().is_some_and(|(_, first)| marks.last_stable() < first);
+        Ok(match dirty {
+            Dirty { bytes: 0, .. } => None,
+            Dirty { is_too_young: true, .. } => Some("min.compaction.lag.ms"),
+            _ if is_held => Some("an open transaction"),
+            Dirty { cleanable_end: Some(_), .. } => Some("min.cleanable.dirty.ratio"),
+            _ => Some("the active segment to be rolled"),
+        })
+    }
+}

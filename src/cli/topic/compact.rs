@@ -1,0 +1,99 @@
+//! `ottla topic compact`.
+
+use serde_json::json;
+use tokio::time::{Duration, Instant, sleep};
+
+use super::compaction::{self, Statuses, TOPIC_RESOURCE};
+use super::outcome::{Outcome, check};
+use crate::cli::client::Client;
+use crate::cli::connect::{Connect, Failure, Format, print_json};
+use crate::cli::value;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::IncrementalAlterConfigsRequest;
+use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use crate::protocol::messages::metadata::MetadataResponseTopic;
+use crate::server::handlers::compaction::COMPACT;
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+const TELL_EVERY: Duration = Duration::from_secs(5);
+
+/// Clean a compacted topic now, its active segments included, and wait until the leaders have.
+///
+/// min.compaction.lag.ms, delete.retention.ms and open transactions still count.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  ottla topic compact accounts\n  ottla topic compact accounts --no-wait")]
+pub struct Args {
+    /// The topic.
+    #[arg(value_parser = value::topic)]
+    topic: String,
+    /// End as soon as the leaders were asked.
+    #[arg(long)]
+    no_wait: bool,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    let mut client = args.connect.client().await?;
+    let (mut asked, mut told, mut heard) = (Vec::new(), Instant::now(), Instant::now());
+    loop {
+        let topic = client.topic(&args.topic, false).await?;
+        // A new leader does not know what the last one was asked.
+        let epochs: Vec<_> = topic.partitions.iter().map(|it| (it.leader_id, it.leader_epoch)).collect();
+        if asked != epochs {
+            request(&mut client, &args.topic, &topic).await?;
+            asked = epochs;
+        }
+        let statuses = compaction::ask(&mut client, &topic).await?;
+        let silent = topic.partitions.len().saturating_sub(statuses.len());
+        let left = silent + statuses.values().filter(|status| status.requests > 0 && !status.is_blocked).count();
+        if silent == 0 {
+            heard = Instant::now();
+        }
+        if left == 0 || args.no_wait || heard.elapsed() > client.timeout() {
+            return report(args, &topic, &statuses);
+        }
+        if told.elapsed() >= TELL_EVERY {
+            told = Instant::now();
+            eprintln!("{left} of {} partitions are left; they are cleaned even if this command ends", asked.len());
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn request(client: &mut Client, name: &str, topic: &MetadataResponseTopic) -> Result<(), Failure> {
+    let configs = vec![AlterableConfig { name: COMPACT.into(), value: Some("now".into()), ..Default::default() }];
+    let resources = vec![AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name: name.into(), configs }];
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    for leader in compaction::leaders(topic) {
+        for result in client.ask_broker(leader, &request).await?.responses {
+            check("compacting topic", &[Outcome::new(name, result.error_code, result.error_message.as_deref())])?;
+        }
+    }
+    Ok(())
+}
+
+fn report(args: &Args, topic: &MetadataResponseTopic, statuses: &Statuses) -> Result<(), Failure> {
+    match args.format {
+        Format::Table => compaction::print(statuses)?,
+        Format::Json => {
+            let partitions: Vec<_> =
+                statuses.iter().map(|(index, it)| json!({"partition": index, "compaction": it})).collect();
+            print_json(&json!({"topic": args.topic, "partitions": partitions}))?;
+        }
+    }
+    let outcome = |index: i32| {
+        let (code, why) = match statuses.get(&index) {
+            None => (ErrorCode::LEADER_NOT_AVAILABLE, None),
+            Some(it) if it.is_blocked => {
+                (ErrorCode::KAFKA_STORAGE_ERROR, it.waits_for.as_ref().map(|what| format!("it waits for {what}")))
+            }
+            Some(_) => (ErrorCode::NONE, None),
+        };
+        Outcome::new(&format!("{} partition {index}", args.topic), code, why.as_deref())
+    };
+    check("compacting topic", &topic.partitions.iter().map(|it| outcome(it.partition_index)).collect::<Vec<_>>())
+}

@@ -1,0 +1,65 @@
+//! How the compaction of a topic's partitions stands, as their leaders say.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::cli::client::{Client, ClientError};
+use crate::cli::connect::{Failure, print_table};
+use crate::protocol::messages::DescribeConfigsRequest;
+use crate::protocol::messages::describe_configs::DescribeConfigsResource;
+use crate::protocol::messages::metadata::MetadataResponseTopic;
+use crate::server::handlers::compaction::{CompactionStatus, STATUS};
+
+/// The Kafka protocol's number for topics, among the resources that have configs.
+pub(super) const TOPIC_RESOURCE: i8 = 2;
+
+/// By partition.
+pub(super) type Statuses = BTreeMap<i32, CompactionStatus>;
+
+pub(super) fn leaders(topic: &MetadataResponseTopic) -> BTreeSet<i32> {
+    topic.partitions.iter().map(|partition| partition.leader_id).filter(|leader| *leader >= 0).collect()
+}
+
+/// Asks the leaders. Nothing is said of a topic that is not compacted, nor by Kafka.
+pub(super) async fn ask(client: &mut Client, topic: &MetadataResponseTopic) -> Result<Statuses, ClientError> {
+    let resource = DescribeConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: topic.name.clone().unwrap_or_default(),
+        configuration_keys: Some(vec![STATUS.into()]),
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
+    let mut statuses = Statuses::new();
+    for leader in leaders(topic) {
+        let configs = client.ask_broker(leader, &request).await?.results.into_iter().flat_map(|result| result.configs);
+        statuses.extend(configs.filter_map(|config| {
+            let partition: i32 = config.name.strip_prefix(STATUS)?.strip_prefix('.')?.parse().ok()?;
+            Some((partition, serde_json::from_str::<CompactionStatus>(config.value.as_deref()?).ok()?))
+        }));
+    }
+    Ok(statuses)
+}
+
+pub(super) fn print(statuses: &Statuses) -> Result<(), Failure> {
+    let row = |(partition, status): (&i32, &CompactionStatus)| {
+        [
+            partition.to_string(),
+            status.size_bytes.to_string(),
+            status.cleaned_bytes.to_string(),
+            status.dirty_bytes.to_string(),
+            status.cleaned_end.to_string(),
+            status.last_cleaning_ms.map_or_else(|| "never".to_owned(), ago),
+            status.waits_for.clone().unwrap_or_else(|| "-".to_owned()),
+        ]
+    };
+    let columns = ["PARTITION", "BYTES", "CLEANED", "DIRTY", "CLEANED-END", "LAST-CLEANING", "WAITS-FOR"];
+    print_table(columns, &statuses.iter().map(row).collect::<Vec<_>>())
+}
+
+fn ago(ms: i64) -> String {
+    match UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(Duration::from_millis(ms.unsigned_abs())).as_secs() {
+        seconds @ ..120 => format!("{seconds} s ago"),
+        seconds @ ..7_200 => format!("{} min ago", seconds / 60),
+        seconds @ ..172_800 => format!("{} h ago", seconds / 3_600),
+        seconds => format!("{} days ago", seconds / 86_400),
+    }
+}

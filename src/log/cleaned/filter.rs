@@ -1,0 +1,130 @@
+//! What stays of a batch.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::io::Read;
+
+use super::error::CleanError;
+use super::key_map::KeyMap;
+use super::writer::SegmentWriter;
+use crate::flaws::{Flaw, Flaws};
+use crate::ids::Offset;
+
+use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
+use crate::protocol::compression::Compression;
+use crate::protocol::record::{Keyed, take_keyed};
+
+/// The most that a batch is unpacked to: as much as Produce ever allows. All replicas must agree on it.
+const UNPACKED_BYTES_MAX: usize = 256 << 20;
+
+/// The records of a batch, unpacked and checked.
+pub(super) struct Unpacked<'a> {
+    base: Offset,
+    codec: Compression,
+    plain: Cow<'a, [u8]>,
+}
+
+impl<'a> Unpacked<'a> {
+    /// `None` if the records cannot be read although the CRC is right. Before a topic is compacted, Produce unpacks only
+    /// some of its batches.
+    pub(super) fn new(header: &BatchHeader, batch: &'a [u8]) -> Option<Self> {
+        let (codec, mut plain) = (header.compression().ok()?, Cow::Borrowed(&batch[HEADER_BYTES..]));
+        if codec != Compression::None {
+            let mut unpacked = Vec::new();
+            codec.unpack(&plain, UNPACKED_BYTES_MAX).ok()?.read_to_end(&mut unpacked).ok()?;
+            plain = Cow::Owned(unpacked);
+        }
+        let (mut rest, mut last) = (&*plain, -1);
+        for _ in 0..header.record_count {
+            last = Some(take_keyed(&mut rest).ok()?.offset_delta).filter(|delta| *delta > last)?;
+        }
+        let is_whole = rest.is_empty() && last <= header.last_offset_delta;
+        is_whole.then_some(Self { base: Offset(header.base_offset), codec, plain })
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = (Offset, Keyed<'_>)> {
+        let mut rest = &*self.plain;
+        let records = std::iter::from_fn(move || take_keyed(&mut rest).ok());
+        records.map(|record| (self.base.plus(record.offset_delta.into()), record))
+    }
+}
+
+/// Takes the markers and committed batches of a log, from its start on.
+pub(super) struct Filter {
+    pub(super) newest: KeyMap,
+    horizon: Offset,
+    /// Producers of which records were kept since their last marker.
+    unmarked: BTreeSet<i64>,
+    kept: Vec<u8>,
+    flaws: Flaws,
+}
+
+impl Filter {
+    pub(super) fn new(newest: KeyMap, horizon: Offset, flaws: Flaws) -> Self {
+        Self { newest, horizon, unmarked: BTreeSet::new(), kept: Vec::new(), flaws }
+    }
+
+    /// Writes what stays of a batch.
+    pub(super) fn write(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        out: &mut SegmentWriter,
+    ) -> Result<(), CleanError> {
+        let whole = || (*header, Cow::Borrowed(&batch[HEADER_BYTES..]));
+        let left = if header.is_control() {
+            self.keeps_marker(header, out).then(whole)
+        } else if let Some(unpacked) = Unpacked::new(header, batch) {
+            let left = self.keep_records(header, &unpacked, out);
+            match left.record_count {
+                0 => None,
+                count if count == header.record_count => Some(whole()),
+                _ => Some((left, Cow::Owned(unpacked.codec.compress(&self.kept)))),
+            }
+        } else {
+            Some(whole())
+        };
+        let Some((header, records)) = left else {
+            return Ok(());
+        };
+        if header.is_transactional() && !header.is_control() {
+            self.unmarked.insert(header.producer_id);
+        }
+        out.keep(&header, &records)
+    }
+
+    fn keeps_marker(&mut self, header: &BatchHeader, out: &mut SegmentWriter) -> bool {
+        if self.unmarked.remove(&header.producer_id) && !self.flaws.has(Flaw::MarkerDroppedEarly) {
+            return true;
+        }
+        let stays = Offset(header.base_offset) >= self.horizon;
+        if stays {
+            out.expires(Offset(header.base_offset));
+        }
+        stays
+    }
+
+    /// Puts the records that stay into `kept`, byte for byte, and returns their header. Those without a key stay.
+    fn keep_records(&mut self, header: &BatchHeader, unpacked: &Unpacked<'_>, out: &mut SegmentWriter) -> BatchHeader {
+        let (mut record_count, mut last_offset_delta, mut latest) = (0, 0, i64::MIN);
+        self.kept.clear();
+        for (offset, record) in unpacked.records() {
+            if let Some(key) = record.key {
+                let is_old = offset < self.horizon || self.flaws.has(Flaw::TombstoneDroppedEarly);
+                if (record.is_tombstone && is_old) || self.newest.has_newer(key, offset) {
+                    continue;
+                }
+                if record.is_tombstone {
+                    out.expires(offset);
+                }
+            }
+            self.kept.extend_from_slice(record.bytes);
+            record_count += 1;
+            // Some clients go on behind the last record, not behind the batch: they would get it again and again.
+            last_offset_delta = record.offset_delta;
+            latest = latest.max(header.base_timestamp.saturating_add(record.timestamp_delta));
+        }
+        let max_timestamp = if header.is_log_append_time() { header.max_timestamp } else { latest };
+        BatchHeader { record_count, max_timestamp, last_offset_delta, ..*header }
+    }
+}

@@ -1,0 +1,261 @@
+//! One pass of the cleaner. It maps the keys behind the cleaned end, as many as fit into its memory. Then it writes the
+//! log anew from its start up to there, without what those records supersede.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::error::CleanError;
+use super::filter::{Filter, Unpacked};
+use super::key_map::{KEY_BYTES, KeyMap};
+use super::set::CleanedState;
+use super::swap::Swap;
+use super::writer::SegmentWriter;
+use crate::flaws::{Flaw, Flaws};
+use crate::ids::{Offset, ProducerId};
+use crate::log::append::room_for_batches;
+use crate::log::entry::kind_of;
+use crate::log::error::LogError;
+use crate::log::partition_log::Log;
+use crate::protocol::batch::BatchHeader;
+
+/// Cleaned segments are larger than `segment.bytes` if there would be more than about so many: each swap lists all.
+const SEGMENTS: u64 = 256;
+/// Offsets whose aborted transactions are looked up at a time.
+const ABORTS_OFFSETS: i64 = if cfg!(test) { 7 } else { 1 << 16 };
+
+/// A cleaning that a leader has decided on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cleaning {
+    /// Below this offset only the newest committed record of each key stays. A batch begins there.
+    pub upto: Offset,
+    /// Below this offset tombstones go, too, and markers whose transaction has no record left. At most `upto`.
+    pub horizon: Offset,
+    /// All transactions with records below `upto` have their markers below this offset.
+    pub high_watermark: Offset,
+}
+
+impl Cleaning {
+    /// Whether a log has it behind it.
+    #[must_use]
+    pub fn is_done(&self, cleaned: CleanedState) -> bool {
+        cleaned.end >= self.upto && cleaned.horizon >= self.horizon
+    }
+}
+
+/// How a replica cleans. None of it changes which records stay.
+#[derive(Clone, Copy, Debug)]
+pub struct CleanOptions {
+    /// Memory for the map of keys. A batch with more keys than fit gets a larger map.
+    pub memory_bytes: usize,
+    /// Bytes that one step reads; at least 1.
+    pub step_bytes: u64,
+    /// The size up to which segments are merged.
+    pub segment_bytes: u64,
+    /// Segments whose times are further apart are not merged, since retention deletes whole segments.
+    pub span_ms: Option<i64>,
+    /// Random bytes for the hash of keys.
+    pub secret: [u8; 16],
+    /// The bug that is planted, if one is.
+    pub flaws: Flaws,
+}
+
+/// What one step has done.
+#[derive(Default)]
+pub struct Step {
+    /// Bytes that were read.
+    pub read_bytes: u64,
+    /// Bytes that were written.
+    pub written_bytes: u64,
+    /// To be handed to [`Log::swap`], and done before the next step.
+    pub swap: Option<Swap>,
+    /// Whether the pass ends with that swap. The cleaning may take another pass.
+    pub is_last: bool,
+}
+
+/// See the module's documentation.
+pub struct Pass {
+    log: Arc<Log>,
+    options: CleanOptions,
+    /// The log's cleaned segments at the beginning, with the swaps of this pass counted.
+    before: CleanedState,
+    horizon: Offset,
+    /// The offsets that are still to be mapped, or else to be written.
+    left: Range<Offset>,
+    /// While keys are mapped: how many bytes and records with keys were read, and how many other records.
+    mapping: Option<(u64, u64, u64)>,
+    filter: Filter,
+    aborts: Aborts,
+    out: Option<SegmentWriter>,
+}
+
+impl Pass {
+    /// Begins the next pass of a cleaning that is committed, flushed here, and not [done](Cleaning::is_done).
+    ///
+    /// # Errors
+    /// [`LogError::Damaged`] if damage is known in what it would read.
+    pub fn begin(log: &Arc<Log>, cleaning: Cleaning, mut options: CleanOptions) -> Result<Self, CleanError> {
+        let before = log.cleaned();
+        let left = before.end..cleaning.upto.max(before.end);
+        let dirty = log.damage().into_iter().filter(|it| it.offsets.start < left.end && it.offsets.end > left.start);
+        if let Some(damage) = log.cleaned_damage().into_iter().chain(dirty).next() {
+            return Err(LogError::Damaged(Box::new(damage)).into());
+        }
+        if left.end > before.end.max(log.state().log_end_offset) {
+            // A snapshot is being installed: the machine has it before the log.
+            return Err(CleanError::Superseded);
+        }
+        options.segment_bytes = options.segment_bytes.max(log.size_bytes() / SEGMENTS);
+        let keys =
+            usize::try_from(left.end.0 - left.start.0).unwrap_or(usize::MAX).min(options.memory_bytes / KEY_BYTES);
+        let horizon = cleaning.horizon.max(before.horizon);
+        let filter = Filter::new(KeyMap::new(keys, &options.secret), horizon, options.flaws);
+        let dirty = if options.flaws.has(Flaw::CleanerKeepsAborted) { Range::default() } else { left.clone() };
+        let aborts = Aborts { dirty, high_watermark: cleaning.high_watermark, ..Aborts::default() };
+        Ok(Self {
+            log: Arc::clone(log),
+            options,
+            before,
+            horizon,
+            left,
+            mapping: Some((0, 0, 0)),
+            filter,
+            aborts,
+            out: None,
+        })
+    }
+
+    /// Takes the next step. Blocks.
+    ///
+    /// # Errors
+    /// Why the pass has ended.
+    pub fn step(&mut self) -> Result<Step, CleanError> {
+        let swaps = self.before.swaps;
+        let step = if self.mapping.is_some() { self.map() } else { self.rewrite() };
+        match step {
+            _ if self.log.is_closed() => Err(LogError::Closed.into()),
+            _ if self.log.cleaned().swaps != swaps => Err(CleanError::Superseded),
+            Err(CleanError::Log(LogError::Damaged(damage))) if self.options.flaws.has(Flaw::CleanerSkipsDamage) => {
+                self.left.start = damage.offsets.end.min(self.left.end);
+                Ok(Step::default())
+            }
+            step => step,
+        }
+    }
+
+    fn map(&mut self) -> Result<Step, CleanError> {
+        let Self { log, options, filter: Filter { newest, .. }, aborts, .. } = self;
+        let ((mut bytes, mut keyed, mut others), mut is_full) = (self.mapping.unwrap_or_default(), false);
+        let scanned = log.scan(self.left.clone(), options.step_bytes, |header, batch| {
+            if header.is_control() || !aborts.counts(log, header)? {
+                return Ok(true);
+            }
+            let Some(unpacked) = Unpacked::new(header, batch) else { return Ok(true) };
+            let count = usize::try_from(header.record_count).unwrap_or(0);
+            if !newest.has_room(count) {
+                is_full = newest.keys() > 0;
+                if is_full {
+                    return Ok(false);
+                }
+                *newest = KeyMap::new(count, &options.secret);
+            }
+            for (offset, record) in unpacked.records() {
+                *(if record.key.is_some() { &mut keyed } else { &mut others }) += 1;
+                record.key.into_iter().for_each(|key| newest.put(key, offset));
+            }
+            bytes += batch.len() as u64;
+            Ok(true)
+        })?;
+        (self.left.start, self.mapping) = (scanned.next, Some((bytes, keyed, others)));
+        if is_full || self.left.is_empty() {
+            let staying = self.filter.newest.keys() as u64 + others;
+            self.check_room(bytes.div_ceil((keyed + others).max(1)) * staying)?;
+            (self.left, self.mapping) = (self.log.local_log_start_offset().min(scanned.next)..scanned.next, None);
+        }
+        Ok(Step { read_bytes: scanned.bytes, ..Step::default() })
+    }
+
+    /// Checks that the disk has room for the mapped records that stay, and for one old segment beside its new one.
+    fn check_room(&self, staying: u64) -> Result<(), CleanError> {
+        let needed = staying + self.log.cleaned_bytes().min(self.options.segment_bytes * 3 / 2);
+        if room_for_batches(self.log.disk.space()?) < needed { Err(CleanError::Room(needed)) } else { Ok(()) }
+    }
+
+    fn rewrite(&mut self) -> Result<Step, CleanError> {
+        let Self { log, options, filter, aborts, left, .. } = self;
+        let out = match &mut self.out {
+            Some(out) => out,
+            // Retention has deleted all of it.
+            None if left.is_empty() => return self.end_segment(),
+            none => none.insert(SegmentWriter::create(log, left.start)?),
+        };
+        let size = out.size_bytes();
+        let scanned = log.scan(left.clone(), options.step_bytes, |header, batch| {
+            if aborts.counts(log, header)? {
+                filter.write(header, batch, out)?;
+            }
+            Ok(true)
+        })?;
+        let written_bytes = out.size_bytes() - size;
+        self.left.start = scanned.next;
+        let ends = self.left.is_empty() || (scanned.ends_segment && !self.merges_next()?);
+        let step = if ends { self.end_segment()? } else { Step::default() };
+        Ok(Step { read_bytes: scanned.bytes, written_bytes, ..step })
+    }
+
+    /// Whether what stays of the next segment goes into the same file.
+    fn merges_next(&self) -> Result<bool, CleanError> {
+        let next = self.log.shared().readable_from(self.left.start).next().cloned();
+        let (Some(out), Some(next)) = (&self.out, next) else { return Ok(true) };
+        if let (Some(span), Some(since)) = (self.options.span_ms, out.since())
+            && self.log.max_timestamp_of(&next)?.0.saturating_sub(since.0) > span
+        {
+            return Ok(false);
+        }
+        let (size, limit) = (out.size_bytes(), self.options.segment_bytes);
+        Ok(size < limit / 2 || size + next.lock().end.pos <= limit)
+    }
+
+    fn end_segment(&mut self) -> Result<Step, CleanError> {
+        let (end, is_last) = (self.left.start, self.left.is_empty());
+        let new = self.out.take().map(|out| out.finish(end, self.options.flaws)).transpose()?;
+        let offsets = new.as_ref().map_or(end, |new| new.segment.name.first_offset)..end;
+        let horizon = if is_last { self.horizon.min(end) } else { self.before.horizon };
+        let swap = Swap { after: Some(self.before.swaps), offsets, segments: Vec::from_iter(new), horizon };
+        self.before.swaps += 1;
+        Ok(Step { swap: Some(swap), is_last, ..Step::default() })
+    }
+}
+
+/// Tells aborted batches from others.
+#[derive(Default)]
+struct Aborts {
+    /// The offsets at which there may be some.
+    dirty: Range<Offset>,
+    high_watermark: Offset,
+    /// The offsets that `first_offsets` is about.
+    known: Range<Offset>,
+    /// Of aborted transactions, by producer and marker.
+    first_offsets: BTreeMap<(ProducerId, Offset), Offset>,
+}
+
+impl Aborts {
+    /// Whether an entry is a marker, or has committed records.
+    fn counts(&mut self, log: &Log, header: &BatchHeader) -> Result<bool, CleanError> {
+        let (producer, offset) = (ProducerId(header.producer_id), Offset(header.base_offset));
+        if kind_of(header).is_some() {
+            return Ok(false);
+        }
+        if !header.is_transactional() || header.is_control() || !self.dirty.contains(&offset) {
+            return Ok(true);
+        }
+        if !self.known.contains(&offset) {
+            let range = offset..offset.plus(ABORTS_OFFSETS.min(self.dirty.end.0 - offset.0));
+            let aborted = log.aborted(&range, self.high_watermark)?.into_iter();
+            (self.first_offsets, self.known) =
+                (aborted.map(|it| ((it.producer, it.marker), it.first)).collect(), range);
+        }
+        let next = self.first_offsets.range((producer, offset)..).next();
+        Ok(next.is_none_or(|((of, _), first)| *of != producer || *first > offset))
+    }
+}

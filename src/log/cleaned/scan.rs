@@ -1,0 +1,59 @@
+//! Reads checked entries by offset, a step at a time, from cleaned segments and Raft's alike.
+
+use std::ops::Range;
+
+use super::error::CleanError;
+use crate::ids::Offset;
+use crate::log::entry::{Fault, term_of};
+use crate::log::error::LogError;
+use crate::log::partition_log::Log;
+use crate::log::segment::entry_reader::EntryReader;
+use crate::protocol::batch::BatchHeader;
+
+/// How far a step has come.
+pub(super) struct Scanned {
+    pub(super) next: Offset,
+    pub(super) bytes: u64,
+    pub(super) ends_segment: bool,
+}
+
+impl Log {
+    /// Calls `each` for the entries of one segment that have offsets in `range`, until about `max_bytes` are read or it
+    /// refuses one. Offsets that no segment holds are passed over: they are below log start. Damage is an error. Blocks.
+    pub(super) fn scan(
+        &self,
+        range: Range<Offset>,
+        max_bytes: u64,
+        mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<bool, CleanError>,
+    ) -> Result<Scanned, CleanError> {
+        let segment = self.shared().readable_from(range.start).next().cloned();
+        let Some(segment) = segment.filter(|segment| segment.name.first_offset < range.end) else {
+            return Ok(Scanned { next: range.end, bytes: 0, ends_segment: true });
+        };
+        let (start, end) = (self.find_offset(&segment, range.start)?, segment.lock().end);
+        let (mut at, mut reader) = (start, EntryReader::in_steps(segment.file.as_ref(), end.pos));
+        while at.offset < range.end.min(end.offset) && at.pos - start.pos < max_bytes {
+            if at.pos >= end.pos {
+                self.note_missing(&segment, at, end);
+                return Err(LogError::Damaged(Box::new(segment.missing(at, end))).into());
+            }
+            let entry = reader.entry(at)?.and_then(|(header, next)| match self.term_in(&segment, at.index) {
+                Some(term) if term != term_of(&header) => Err(Fault::Epoch(header.leader_epoch)),
+                Some(_) | None => Ok((header, next)),
+            });
+            let (header, next) = match entry {
+                Ok(entry) => entry,
+                Err(fault) => {
+                    let bad = self.record_damage(&segment, at, fault)?;
+                    return Err(LogError::Damaged(Box::new(segment.damage(bad))).into());
+                }
+            };
+            if next.offset > at.offset.max(range.start) && !each(&header, reader.bytes(at.pos, header.size_bytes())?)? {
+                break;
+            }
+            at = next;
+        }
+        let next = at.offset.clamp(range.start, range.end);
+        Ok(Scanned { next, bytes: at.pos - start.pos, ends_segment: at.offset >= end.offset })
+    }
+}

@@ -1,0 +1,189 @@
+//! Writes one cleaned segment.
+//!
+//! As in every segment, each entry begins at the offset where the one before it ends: that is how base offsets are
+//! checked, which no CRC covers. So placeholders stand for the offsets that were removed.
+
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+use super::error::CleanError;
+use super::manifest::CleanedFile;
+use crate::flaws::{Flaw, Flaws};
+use crate::ids::{LogId, Offset, RaftIndex, Term, Timestamp};
+use crate::log::append::room_for_batches;
+use crate::log::disk::{DiskFile, Open};
+use crate::log::entry::{LostEntry, Point, term_of};
+use crate::log::error::LogError;
+use crate::log::index::Index;
+use crate::log::name::{INDEX, LOG, SegmentName, cleaned_directory};
+use crate::log::partition_log::Log;
+use crate::log::segment::{Segment, path};
+use crate::protocol::batch::{BatchHeader, stamp_crc};
+
+/// Bytes that are written at a time.
+const WRITE_BYTES: usize = 256 << 10;
+/// Bytes between two syncs: producers' syncs must not wait behind a whole segment's.
+const SYNC_BYTES: u64 = 2 << 20;
+
+/// Removes the files of a segment that the journal does not list, when it is dropped.
+struct Unlisted(Option<(Arc<Log>, SegmentName)>);
+
+impl Drop for Unlisted {
+    fn drop(&mut self) {
+        let Some((log, name)) = self.0.take() else { return };
+        let (disk, dir) = (log.disk(), cleaned_directory(log.id));
+        // What cannot be removed now, the next start removes.
+        let remove = move || [LOG, INDEX].iter().for_each(|suffix| drop(disk.remove_file(&path(&dir, name, suffix))));
+        log.background.later(&log.disk, remove);
+    }
+}
+
+/// A durable segment that is not swapped in yet.
+pub(super) struct NewSegment {
+    pub(super) segment: Arc<Segment>,
+    unlisted: Unlisted,
+}
+
+impl NewSegment {
+    pub(super) fn keep(mut self) -> Arc<Segment> {
+        self.unlisted.0 = None;
+        self.segment
+    }
+}
+
+pub(super) struct SegmentWriter {
+    log: Arc<Log>,
+    file: Arc<dyn DiskFile>,
+    unlisted: Unlisted,
+    /// The entries so far.
+    listed: CleanedFile,
+    index: Index,
+    /// What is not in the file yet.
+    buffer: Vec<u8>,
+
+    written: u64,
+    synced: u64,
+}
+
+impl SegmentWriter {
+    pub(super) fn create(log: &Arc<Log>, first_offset: Offset) -> Result<Self, CleanError> {
+        let generation = {
+            let set = &mut log.shared_mut().cleaned;
+            set.generation = set.generation.wrapping_add(1);
+            set.generation
+        };
+        let (dir, name) =
+            (cleaned_directory(log.id), SegmentName { first_index: RaftIndex(0), first_offset, generation });
+        let file = while_open(log, || {
+            log.disk.create_dir_all(&dir)?;
+            log.disk.open(&path(&dir, name, LOG), Open::New)
+        })?;
+        let start = Point::start_of(name);
+        Ok(Self {
+            log: Arc::clone(log),
+            file,
+            unlisted: Unlisted(Some((Arc::clone(log), name))),
+            listed: CleanedFile { name, end: start, first_expiring: None, terms: Vec::new() },
+            index: Index::new(start),
+            buffer: Vec::new(),
+            written: 0,
+            synced: 0,
+        })
+    }
+
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.written + self.buffer.len() as u64
+    }
+
+    /// The time of the first batch that has one.
+    pub(super) fn since(&self) -> Option<Timestamp> {
+        Some(self.index.first_timestamp()).filter(|time| time.0 >= 0)
+    }
+
+    /// Notes that a horizon above this offset would remove something.
+    pub(super) fn expires(&mut self, offset: Offset) {
+        self.listed.first_expiring.get_or_insert(offset);
+    }
+
+    /// Adds a batch: its header, whose length and CRC are set here, and its records as they are stored.
+    pub(super) fn keep(&mut self, header: &BatchHeader, records: &[u8]) -> Result<(), CleanError> {
+        self.fill(Offset(header.base_offset))?;
+        let header = header.with_records(records.len()).ok_or(CleanError::Unfit("a batch is too long"))?;
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(&header.encode());
+        self.buffer.extend_from_slice(records);
+        stamp_crc(&mut self.buffer[start..]);
+        self.count(&header)?;
+        if self.buffer.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
+    }
+
+    /// Adds placeholders for the offsets before `next`.
+    fn fill(&mut self, next: Offset) -> Result<(), CleanError> {
+        while self.listed.end.offset < next {
+            let Point { index, offset, .. } = self.listed.end;
+            let id = LogId { term: self.listed.term_at(index).unwrap_or(Term(0)), index };
+            let entry = LostEntry::new(id, offset, (next.0 - offset.0).min(i32::MAX.into()), 0).header;
+            self.buffer.extend_from_slice(&entry);
+            self.count(&BatchHeader::parse(&entry).expect("it was just encoded"))?;
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, header: &BatchHeader) -> Result<(), CleanError> {
+        let at = self.listed.end;
+        self.listed.end = at.step(header, u64::MAX).map_err(|_| CleanError::Unfit("batches overlap"))?;
+        self.index.add(at, header, self.listed.end);
+        if self.listed.terms.last().is_none_or(|(_, term)| *term != term_of(header)) {
+            self.listed.terms.push((at.index, term_of(header)));
+        }
+        Ok(())
+    }
+
+    fn write(&mut self) -> Result<(), CleanError> {
+        let bytes = self.buffer.len() as u64;
+        if room_for_batches(self.log.disk.space()?) < bytes {
+            return Err(CleanError::Room(2 * self.size_bytes()));
+        }
+        while_open(&self.log, || {
+            // Where space is found only at the sync, a full disk would end the broker.
+            self.file.allocate(self.written, bytes)?;
+            self.file.write_at(self.written, &[IoSlice::new(&self.buffer)])
+        })?;
+        self.written += bytes;
+        self.buffer.clear();
+        if self.written - self.synced >= SYNC_BYTES {
+            while_open(&self.log, || self.file.sync())?;
+            self.synced = self.written;
+        }
+        Ok(())
+    }
+
+    /// Ends the segment at an offset, and makes it durable.
+    pub(super) fn finish(mut self, end: Offset, flaws: Flaws) -> Result<NewSegment, CleanError> {
+        self.fill(end)?;
+        if self.listed.end.offset != end {
+            return Err(CleanError::Unfit("a batch reaches past the end"));
+        }
+        self.write()?;
+        let Self { log, file, unlisted, listed, index, .. } = self;
+        let (dir, index) = (cleaned_directory(log.id), index.encode(listed.name, listed.end));
+        let segment = Segment::cleaned(&dir, listed, file);
+        while_open(&log, || {
+            if !flaws.has(Flaw::CleanedBytesUnsynced) {
+                segment.file.sync()?;
+            }
+            // An error does no harm: the file is a cache.
+            drop(segment.write_index_file(log.disk.as_ref(), INDEX, &index));
+            if !flaws.has(Flaw::CleanedNameUnsynced) {
+                log.disk.sync_dir(&dir)?;
+            }
+            log.disk.sync_dir(&log.dir)
+        })?;
+        Ok(NewSegment { segment, unlisted })
+    }
+}
+
+/// Changes a log's files, unless it is closed: they may be another replica's then.
+fn while_open<T>(log: &Log, change: impl FnOnce() -> io::Result<T>) -> Result<T, CleanError> {
+    Ok(log.background.now(|| (!log.is_closed()).then(change)).flatten().ok_or(LogError::Closed)??)
+}

@@ -1,0 +1,156 @@
+//! What a log holds: its segments, with their sizes, times and damage.
+
+use std::io;
+use std::sync::Arc;
+
+use super::cleaned::set::CleanedState;
+use super::error::{Damage, LogError};
+use super::index::NO_TIMESTAMP;
+use super::partition_log::{Log, SegmentInfo};
+use super::segment::Segment;
+use crate::ids::{Offset, RaftIndex, Term, Timestamp};
+
+impl Log {
+    /// The first offset that is still stored on this replica. Clients see the replicated log start instead.
+    #[must_use]
+    pub fn local_log_start_offset(&self) -> Offset {
+        self.shared().first_offset()
+    }
+
+    /// The size of all segments' data.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        let shared = self.shared();
+        bytes_of(&shared.cleaned.segments) + bytes_of(&shared.segments)
+    }
+
+    /// Raft's segments, oldest first.
+    #[must_use]
+    pub fn segments(&self) -> Vec<SegmentInfo> {
+        self.shared().segments.iter().map(info).collect()
+    }
+
+    /// The segments that readers see, oldest first. Of the one in which the cleaned end lies, a part of the size counts.
+    #[must_use]
+    pub fn readable_segments(&self) -> Vec<SegmentInfo> {
+        let shared = self.shared();
+        let end = shared.cleaned.state.end;
+        let seen = |it: SegmentInfo| match it.base_offset < end && end < it.next_offset {
+            true => SegmentInfo { size_bytes: it.bytes_in(end..it.next_offset), ..it },
+            false => it,
+        };
+        shared.readable_from(Offset(0)).map(info).map(seen).collect()
+    }
+
+    /// Whether all records of a segment are older than `than`. Batches without a timestamp are as old as the file, as
+    /// in Kafka. May block: the index may have to be read or built.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn is_older(&self, segment: &SegmentInfo, than: Timestamp) -> Result<bool, LogError> {
+        if segment.base_offset == segment.next_offset {
+            return Ok(true);
+        }
+        if segment.size_bytes == 0 {
+            // The segment's data is missing: it counts as old as the next segment.
+            let next = self.segments().into_iter().find(|it| it.first_index == segment.next_index);
+            return next.map_or(Ok(false), |next| self.is_older(&next, than));
+        }
+        let is_it = |it: &&Arc<Segment>| {
+            it.name.first_index == segment.first_index && it.lock().end.offset == segment.next_offset
+        };
+        let Some(found) = self.shared().readable_from(Offset(segment.next_offset.0 - 1)).next().filter(is_it).cloned()
+        else {
+            return Ok(false);
+        };
+        // The first timestamp nearly always decides, and costs much less to read.
+        if self.first_timestamp_of(&found)? >= than {
+            return Ok(false);
+        }
+        let newest = self.max_timestamp_of(&found)?;
+        if newest >= than {
+            return Ok(false);
+        }
+        // If the file was not written to since `than`, all of it is older. Otherwise each batch needs a timestamp.
+        let is_old = self.disk.modified(&found.path())?.is_some_and(|modified| modified < than);
+        Ok(is_old || (newest != NO_TIMESTAMP && !found.has_untimed()?))
+    }
+
+    pub(super) fn first_timestamp_of(&self, segment: &Arc<Segment>) -> io::Result<Timestamp> {
+        segment.first_timestamp(|| self.load_index(segment).map(drop))
+    }
+
+    pub(super) fn max_timestamp_of(&self, segment: &Arc<Segment>) -> io::Result<Timestamp> {
+        segment.max_timestamp(|| self.load_index(segment).map(drop))
+    }
+
+    /// All known damage of Raft's segments.
+    #[must_use]
+    pub fn damage(&self) -> Vec<Damage> {
+        damage_of(&self.shared().segments)
+    }
+
+    /// All known damage of cleaned segments.
+    #[must_use]
+    pub fn cleaned_damage(&self) -> Vec<Damage> {
+        damage_of(&self.shared().cleaned.segments)
+    }
+
+    /// How far the log is cleaned.
+    #[must_use]
+    pub fn cleaned(&self) -> CleanedState {
+        self.shared().cleaned.state
+    }
+
+    /// The size of the cleaned segments.
+    #[must_use]
+    pub fn cleaned_bytes(&self) -> u64 {
+        bytes_of(&self.shared().cleaned.segments)
+    }
+
+    /// Where the active segment begins, if there is one.
+    #[must_use]
+    pub fn active_start(&self) -> Option<(RaftIndex, Offset)> {
+        self.active().map(|active| (active.name.first_index, active.name.first_offset))
+    }
+
+    /// The term that a segment's entry must have, if it is known.
+    pub(super) fn term_in(&self, segment: &Segment, index: RaftIndex) -> Option<Term> {
+        segment.cleaned.as_ref().map_or_else(|| self.shared().epochs.term_at(index), |file| file.term_at(index))
+    }
+
+    /// Reads, and does so again if it fails while cleaned segments are swapped: a file may have gone meanwhile.
+    pub(super) fn despite_swaps<T, E>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
+        loop {
+            let swaps = self.cleaned().swaps;
+            match read() {
+                Err(_) if self.cleaned().swaps != swaps => {}
+                result => return result,
+            }
+        }
+    }
+}
+
+pub(super) fn info(segment: &Arc<Segment>) -> SegmentInfo {
+    let state = segment.lock();
+    SegmentInfo {
+        first_index: segment.name.first_index,
+        next_index: state.end.index,
+        base_offset: segment.name.first_offset,
+        next_offset: state.end.offset,
+        size_bytes: state.end.pos,
+        sealed: state.sealed,
+    }
+}
+
+fn bytes_of(segments: &[Arc<Segment>]) -> u64 {
+    segments.iter().map(|segment| segment.lock().end.pos).sum()
+}
+
+pub(super) fn damage_of(segments: &[Arc<Segment>]) -> Vec<Damage> {
+    let of = |segment: &Arc<Segment>| {
+        let bad = segment.lock().all_bad().to_vec();
+        bad.into_iter().map(|bad| segment.damage(bad)).collect::<Vec<_>>()
+    };
+    segments.iter().flat_map(of).collect()
+}

@@ -1,0 +1,40 @@
+//! Finds the holes of cleaned segments, while no broker runs.
+
+use std::io;
+
+use super::holes::Hole;
+use crate::ids::Term;
+use crate::log::cleaned::manifest::CleanedFile;
+use crate::log::disk::{Disk, Open};
+use crate::log::entry::{Fault, Point, term_of};
+use crate::log::name::LOG;
+use crate::log::segment::entry_reader::EntryReader;
+use crate::log::segment::{DamagedRange, Segment, path};
+
+/// Reads a cleaned segment in `dir`, and returns what cannot be read of it.
+pub(super) fn holes(disk: &dyn Disk, dir: &str, listed: &CleanedFile) -> io::Result<Vec<Hole>> {
+    let hole = |from, to, fault| Hole::of_cleaned(dir, listed, DamagedRange { from, to, fault });
+    let (mut at, end, mut holes) = (Point::start_of(listed.name), listed.end, Vec::new());
+    let file = match disk.open(&path(dir, listed.name, LOG), Open::ReadOnly) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(vec![hole(at, end, Fault::Missing)]),
+        opened => opened?,
+    };
+    file.evict()?;
+    let is_short = file.len()? < end.pos;
+    let segment = Segment::cleaned(dir, listed.clone(), file);
+    let mut reader = EntryReader::entries(segment.file.as_ref(), end.pos);
+    while at.pos < end.pos {
+        let fault = match reader.entry(at)? {
+            Ok((header, next)) if listed.term_at(at.index) == Some(term_of(&header)) => {
+                at = next;
+                continue;
+            }
+            Ok((header, _)) => Fault::Epoch(header.leader_epoch),
+            Err(fault) => fault,
+        };
+        let to = if is_short { end } else { segment.damage_end(at, fault, end, Term(0))? };
+        holes.push(hole(at, to, fault));
+        at = to;
+    }
+    Ok(holes)
+}

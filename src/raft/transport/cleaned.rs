@@ -1,0 +1,86 @@
+//! Copies cleaned segments from another replica: for one that is behind the Raft cut, or whose own are damaged.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tonic::Status;
+
+use super::proto;
+use super::wire::Target;
+use crate::ids::{Offset, PartitionId, ReplicaId};
+use crate::log::cleaned::{CleanedCopy, Lent};
+use crate::log::disk::Lane;
+use crate::log::{Checkpoint, Log};
+use crate::protocol::batch::crc32c;
+use crate::raft::blocking::{on_disk, swap};
+use crate::raft::node::Node;
+
+/// What is lent at a time; always one entry at least.
+const LENT_BYTES: u64 = 1 << 20;
+
+/// Lends what a peer asks for, at the rate of moves. While a voter is away, writes may wait for that peer: then at once.
+pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Result<proto::LendCleanedReply, Status> {
+    let (group, disk) = (log.id(), log.disk());
+    let lent = on_disk(&disk, Lane::Read, move || log.lend_cleaned(range, LENT_BYTES)).await;
+    let lent = lent.map_err(|error| Status::unavailable(error.to_string()))?;
+    let Lent { entries, next, ends_segment, end, horizon } =
+        lent.map_err(|error| Status::data_loss(error.to_string()))?;
+    if !entries.is_empty() && node.hears_all_voters(group) {
+        node.peers().pace().take(entries.len()).await;
+    }
+    Ok(proto::LendCleanedReply {
+        crc: crc32c(&[&entries]),
+        entries,
+        next: next.0,
+        ends_segment,
+        end: end.0,
+        horizon: horizon.0,
+    })
+}
+
+/// Has no deadline, since the lender's rate may be low. The connection's probes end a call to a peer that is gone.
+async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<Lent, String> {
+    let broker = lender.replica.broker;
+    let link = node.peers().link(broker).ok_or_else(|| format!("no address of broker {broker} is known"))?;
+    let request = proto::LendCleanedRequest { target: Some(lender.into()), first: range.start.0, end: range.end.0 };
+    let reply = link.data().lend_cleaned(link.request(request)).await;
+    let proto::LendCleanedReply { entries, crc, next, ends_segment, end, horizon } =
+        reply.map_err(|status| format!("{link:?}: {}", status.message()))?.into_inner();
+    if crc != crc32c(&[&entries]) {
+        return Err(format!("{link:?}: entries were damaged on their way"));
+    }
+    Ok(Lent { entries, next: Offset(next), ends_segment, end: Offset(end), horizon: Offset(horizon) })
+}
+
+/// Asks another replica for its cleaned end.
+pub(crate) async fn cleaned_end(node: &Node, group: PartitionId, replica: ReplicaId) -> Result<Offset, String> {
+    borrow(node, Target { group, replica }, Range::default()).await.map(|lent| lent.end)
+}
+
+/// Makes a copy from another replica, and swaps it in. The error says why not.
+pub(crate) async fn copy(node: &Node, log: &Arc<Log>, from: ReplicaId, mut copy: CleanedCopy) -> Result<(), String> {
+    while !copy.wanted().is_empty() {
+        let lent = borrow(node, Target { group: log.id(), replica: from }, copy.wanted()).await?;
+        let taken = on_disk(&log.disk(), Lane::Background, move || copy.take(&lent).map(|()| copy)).await;
+        copy = taken.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    }
+    swap(log, copy.into_swap()).await.map_err(|error| error.to_string())
+}
+
+/// Makes sure that the cleaned segments here hold all records before a snapshot, which may purge the log up to there.
+pub(super) async fn copy_for_snapshot(
+    node: &Node,
+    log: &Arc<Log>,
+    leader: ReplicaId,
+    snapshot: &Checkpoint,
+) -> Result<(), String> {
+    let (partition, end) = (log.id(), snapshot.next_offset);
+    if log.cleaned().end < end {
+        let copied = copy(node, log, leader, CleanedCopy::whole(log, end)).await;
+        copied.inspect_err(
+            |why| tracing::warn!(%partition, why, "cleaned segments could not be copied; it is tried again"),
+        )?;
+        tracing::info!(%partition, %leader, %end, "cleaned segments were copied: this replica was behind the leader's log");
+    }
+    Ok(())
+}
