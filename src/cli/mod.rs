@@ -2,6 +2,8 @@
 //!
 //! A command's result goes to stdout, everything else to stderr. Scripts rely on the exit codes of [`Exit`].
 
+#[cfg(feature = "jemalloc")]
+mod allocator;
 pub mod bench;
 pub mod client;
 pub mod cluster;

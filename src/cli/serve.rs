@@ -135,6 +135,9 @@ async fn serve(mut config: Config) -> Exit {
         tracing::error!(%error, "start the thread that watches the broker");
         return Exit::Failed;
     }
+    #[cfg(feature = "jemalloc")]
+    let _giving_back =
+        tokio::task::JoinSet::from_iter([super::allocator::give_back(Arc::clone(&broker.context().metrics))]);
     announce(&broker, started);
     let exit = tokio::select! {
         biased;
