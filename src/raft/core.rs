@@ -17,6 +17,7 @@ use openraft::{RaftMetrics, ServerState};
 
 use super::applier::Applier;
 use super::log_store::LogStore;
+use super::node::Node;
 use super::runtime::Health;
 use super::settings::raft_config;
 use super::transport::client::GroupNetwork;
@@ -36,6 +37,7 @@ pub(super) struct Parts {
     pub(super) me: ReplicaId,
     pub(super) store: LogStore,
     pub(super) network: GroupNetwork,
+    pub(super) node: Arc<Node>,
     pub(super) seed: u64,
     pub(super) health: Arc<Health>,
     /// The applier of a replica that rests. Held while a core is shut down or started.
@@ -191,6 +193,7 @@ impl Core {
         }
         self.is_resting.store(false, Ordering::Relaxed);
         let applier = parked.take().ok_or(Fatal::Stopped)?;
+        parts.node.awake.wakes(parts.store.id());
         let resumed = parts.resume(*applier, &self.metrics(Metrics::clone)).await;
         let raft = Arc::new(resumed.inspect_err(|error| self.failed(&parts, error))?);
         *self.state.write() = State::Awake(Arc::clone(&raft));
@@ -214,6 +217,7 @@ impl Core {
             Err(error) => self.failed(parts, &error),
         }
         self.is_resting.store(parked.is_some(), Ordering::Relaxed);
+        parts.node.awake.rests(parts.store.id());
         parked.is_some()
     }
 
@@ -284,5 +288,6 @@ impl Core {
             Some(raft) => drop(Runtime::scope(self.seed, raft.shutdown()).await),
             None => self.end_at_rest(),
         }
+        parts.node.awake.rests(parts.store.id());
     }
 }

@@ -249,9 +249,18 @@ impl Group {
             replay_bytes,
             flaws,
         })?;
-        let network = GroupNetwork::new(Arc::clone(config.node.peers()), config.node, id).with_log(&log);
+        let network =
+            GroupNetwork::new(Arc::clone(config.node.peers()), Arc::clone(&config.node) as _, id).with_log(&log);
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
-        let parts = Arc::new(Parts { me, store, network, seed, health: Arc::default(), parked: None.into() });
+        let parts = Arc::new(Parts {
+            me,
+            store,
+            network,
+            node: config.node,
+            seed,
+            health: Arc::default(),
+            parked: None.into(),
+        });
         let core = Core::start(&parts, applier, flaws.has(Flaw::LeaderRestored)).await;
         let core = core.map_err(|error| StartError::Core(error.to_string()))?;
         Ok(Self { id, me, core, parts, log, flusher, machine, voters, order, voted, seed })

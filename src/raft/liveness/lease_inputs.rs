@@ -8,6 +8,8 @@ use crate::ids::{BrokerId, PartitionId};
 /// How often claims are checked although no change is known. A replica may follow a leader that sends it entries in a
 /// later term. To see that late is safe: [`Liveness::vote`] is told of each vote before it counts.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The same for each claim of a peer, while the replicas here agree to all: thousands must not keep an idle broker busy.
+const LOOK_EVERY_EACH: Duration = Duration::from_millis(10);
 
 /// All that this broker's leases depend on at one moment: while it is the same, they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +34,9 @@ impl Liveness {
     /// Checks which of a peer's claims the replicas here agree to, unless that cannot have changed since the last time.
     pub(super) fn look(&mut self, from: BrokerId, now: Duration, stands: impl Fn(PartitionId) -> Option<Stand>) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let is_fresh = |(at, changes): (Duration, u64)| changes == self.changes && now < at + LOOK_EVERY;
+        let agreed = if peer.disagreed.is_empty() { u32::try_from(peer.claims.len()).unwrap_or(u32::MAX) } else { 0 };
+        let every = (LOOK_EVERY_EACH * agreed).clamp(LOOK_EVERY, 10 * LOOK_EVERY);
+        let is_fresh = |(at, changes): (Duration, u64)| changes == self.changes && now < at + every;
         if peer.looked.is_some_and(is_fresh) {
             return;
         }

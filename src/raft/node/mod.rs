@@ -1,5 +1,6 @@
 //! This broker among the others: sends beats, takes those of its peers, and does what the failure detector says.
 
+mod awake;
 mod beats;
 mod peer_log;
 mod served;

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::awake::Awake;
 use super::served::{self, ServingHook};
 use super::watchdog::Watchdog;
 use crate::flaws::{Flaw, Flaws};
@@ -28,12 +29,8 @@ const ORPHANS_EVERY: Duration = Duration::from_millis(10);
 
 /// How often a broker without peers looks at its groups: no other one could lead them.
 const LOOK_WITHOUT_PEERS: Duration = Duration::from_secs(1);
-/// Each look checks one in this many claimed groups, in turns: whether its replica still works and leads.
-const CLAIM_TURNS: u32 = 5;
-/// Groups with one voter are checked in one of this many rounds: no other replica could lead them.
-const ALONE_EVERY: u32 = 6;
-/// One look in this many finds the followers that are behind.
-const LAG_EVERY: u32 = 5;
+/// One look in this many checks the claimed groups: whether their replicas still lead, and which followers are behind.
+const CLAIMS_EVERY: u32 = 5;
 
 /// This broker among the others.
 pub struct Node {
@@ -59,6 +56,7 @@ pub struct Node {
     /// Terms in which the replica here was asked to hand over: openraft takes no proposals in them any more.
     handed_over: Mutex<BTreeMap<PartitionId, Term>>,
     groups: Groups,
+    pub(in crate::raft) awake: Awake,
     /// The voters of groups that have a replica here, both sets while they change.
     pub(super) voters: Mutex<BTreeMap<PartitionId, BTreeSet<ReplicaId>>>,
     pub(super) peers: Arc<Peers>,
@@ -99,6 +97,7 @@ impl Node {
             beat_rounds: AtomicU64::new(0),
             looks_at_pending: AtomicBool::new(false),
             handed_over: Mutex::default(),
+            awake: Awake::default(),
             began,
             groups,
             voters,
@@ -290,6 +289,7 @@ impl Node {
         // Before a candidate can ask it for a vote.
         self.liveness().open(group, brokers(voters), order.to_vec(), member.voted());
         self.groups.insert(group, member);
+        self.awake.wakes(group);
         // A peer's beat that came in between has found no replica here.
         self.liveness().look_again();
     }
@@ -424,11 +424,11 @@ impl Node {
             self.turn(&mut turns, is_look);
             if is_look {
                 next_look = Instant::now() + if self.has_peers() { BEAT_EVERY } else { LOOK_WITHOUT_PEERS };
-                self.check_claims(count);
-                self.refresh_all();
-                if count.is_multiple_of(LAG_EVERY) {
-                    self.look_behind();
+                if count.is_multiple_of(CLAIMS_EVERY) {
+                    self.look_behind(&self.check_claims());
                 }
+                self.claim_begun();
+                self.refresh_all();
                 self.say_who_is_heard(&mut heard);
                 count = count.wrapping_add(1);
             }
@@ -446,10 +446,10 @@ impl Node {
     }
 
     /// Finds the followers that are behind in groups led here, for the next beats.
-    fn look_behind(&self) {
-        let led = self.liveness().claimed_of(false, 1, 0);
-        let members: Vec<_> =
-            led.into_iter().filter_map(|(group, _)| Some((group, self.groups.here(group)?))).collect();
+    fn look_behind(&self, members: &[(PartitionId, Arc<dyn ReplicaHandle>)]) {
+        if !self.has_peers() && self.behind_here().is_empty() {
+            return;
+        }
         let behind = {
             let mut lag = self.lag.lock();
             lag.look(members.iter().map(|(group, member)| (*group, &**member)));
@@ -505,16 +505,21 @@ impl Node {
         }
     }
 
-    /// Withdraws claims whose replica has stopped or does not lead, and claims groups whose replica leads by now.
-    fn check_claims(&self, count: u32) {
-        let alone = (count / CLAIM_TURNS).is_multiple_of(ALONE_EVERY);
-        let claimed = self.liveness().claimed_of(alone, CLAIM_TURNS, count % CLAIM_TURNS);
-        for (group, term) in claimed {
-            let stands = |member: Arc<dyn ReplicaHandle>| leads(&member.standing(), member.replica(), term);
-            if !self.groups.here(group).is_some_and(stands) {
-                self.liveness().withdraw(group);
+    /// Withdraws claims whose replica has stopped or does not lead. Returns the others that are awake.
+    fn check_claims(&self) -> Vec<(PartitionId, Arc<dyn ReplicaHandle>)> {
+        let mut led = Vec::new();
+        for group in self.awake.next_look() {
+            let Some(term) = self.liveness().claimed_in(group) else { continue };
+            match self.groups.here(group).filter(|member| leads(&member.standing(), member.replica(), term)) {
+                Some(member) => led.push((group, member)),
+                None => self.liveness().withdraw(group),
             }
         }
+        led
+    }
+
+    /// Claims groups whose replica leads by now.
+    fn claim_begun(&self) {
         let mut began = self.began();
         let unclaimed: Vec<PartitionId> = {
             let liveness = self.liveness();
