@@ -368,6 +368,11 @@ async fn settle(node: &Node, group: &Group, members: &Members, goal: &TargetMemb
     false
 }
 
+/// Whether these voters could commit. A change to others would stop the group, and could not be taken back.
+fn has_majority(voters: &BTreeSet<ReplicaId>, is_alive: impl Fn(BrokerId) -> bool) -> bool {
+    voters.iter().filter(|voter| is_alive(voter.broker)).count() * 2 > voters.len()
+}
+
 async fn step(node: &Node, group: &Group, members: &Members, goal: &TargetMembers<'_>) -> Result<(), ProposeError> {
     let present: BTreeSet<ReplicaId> = members.voters.iter().flatten().chain(&members.learners).copied().collect();
     let missing: Vec<ReplicaId> = goal.all.difference(&present).copied().collect();
@@ -381,7 +386,7 @@ async fn step(node: &Node, group: &Group, members: &Members, goal: &TargetMember
     let is_ready = |replica: &ReplicaId| {
         members.voters.iter().any(|set| set.contains(replica)) || members.is_caught_up(*replica, BEHIND_MAX)
     };
-    if !goal.voters.iter().all(is_ready) {
+    if !goal.voters.iter().all(is_ready) || !has_majority(goal.voters, |broker| node.is_alive(broker)) {
         return Ok(());
     }
     // A leader that is to go hands over to a voter that is to stay, which goes on from here. If there is none yet, the
@@ -417,6 +422,14 @@ mod tests {
         let lost = lost.iter().copied().map(BrokerId).collect();
         let me = *replicas(&[2]).first().unwrap();
         choose(&replicas(all), &replicas(present), &lost, me).into_iter().map(|replica| replica.broker.0).collect()
+    }
+
+    #[test]
+    fn three_voters_do_not_become_two_of_which_one_is_away() {
+        let is_alive = |broker| broker != BrokerId(2);
+        assert!(!has_majority(&replicas(&[1, 2]), is_alive));
+        assert!(has_majority(&replicas(&[1, 3]), is_alive));
+        assert!(has_majority(&replicas(&[1, 2, 4]), is_alive));
     }
 
     #[test]
