@@ -216,7 +216,8 @@ impl Log {
             return Ok(Part::Spans { spans: Vec::new(), next_offset: from });
         }
         let last = walk.last_within(first, at.pos.saturating_add(max), visible_end)?;
-        Ok(Part::Spans { spans: segment.spans(at.pos, last.pos), next_offset: last.offset })
+        let spans = segment.spans(at.pos, last.pos);
+        Ok(spans.map_or_else(|| cold(None), |spans| Part::Spans { spans, next_offset: last.offset }))
     }
 
     /// Where the batch with this offset begins, or the segment's end if it has none. Blocks.
@@ -324,9 +325,9 @@ impl Walk<'_> {
 }
 
 impl Segment {
-    /// The bytes of `from..to` without Raft's own entries.
-    fn spans(&self, from: u64, to: u64) -> Vec<Gap> {
-        let gaps = self.lock().index.as_ref().map(|index| index.gaps(from, to)).unwrap_or_default();
+    /// The bytes of `from..to` without Raft's own entries; `None` if the index, which knows them, is not loaded.
+    fn spans(&self, from: u64, to: u64) -> Option<Vec<Gap>> {
+        let gaps = self.lock().index.as_ref().filter(|index| index.from().pos <= from)?.gaps(from, to);
         let mut spans = Vec::with_capacity(gaps.len() + 1);
         let mut at = from;
         for gap in gaps {
@@ -338,7 +339,7 @@ impl Segment {
         if to > at {
             spans.push(Gap { from: at, to });
         }
-        spans
+        Some(spans)
     }
 }
 
