@@ -34,15 +34,15 @@ fn server(transaction_version: i16, verifies: bool) -> Server {
     server
 }
 
-fn words(line: &str) -> Vec<&str> {
+pub fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-fn run(server: &Server, line: &str, input: &str) -> String {
+pub fn run(server: &Server, line: &str, input: &str) -> String {
     output_text(server.address(), &words(line), input.as_bytes())
 }
 
-fn run_json(server: &Server, line: &str) -> Value {
+pub fn run_json(server: &Server, line: &str) -> Value {
     serde_json::from_str(&run(server, &format!("{line} --format json"), "")).unwrap()
 }
 
@@ -55,7 +55,7 @@ fn read(server: &Server, options: &str) -> String {
     words(&run(server, &format!("consume orders:0 --exit-at-end {options}"), "")).join(" ")
 }
 
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let until = Instant::now() + PATIENCE;
     while !is_so() {
         assert!(Instant::now() < until, "{what}");

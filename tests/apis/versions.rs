@@ -38,13 +38,13 @@ fn features_are_told_as_the_version_can_tell_them() {
     assert_eq!(told(2), (vec![], vec![], -1), "there is no place for them");
     let (level, transaction) = ("ottla.version".to_owned(), "transaction.version".to_owned());
     let turned_on =
-        vec![(group.clone(), 1..=1), (metadata.clone(), 33..=33), (level.clone(), 2..=2), (transaction.clone(), 2..=2)];
+        vec![(group.clone(), 1..=1), (metadata.clone(), 33..=33), (level.clone(), 3..=3), (transaction.clone(), 2..=2)];
     assert_eq!(
         told(3),
-        (vec![(metadata.clone(), 7..=33), (level.clone(), 1..=2)], turned_on.clone(), 3),
+        (vec![(metadata.clone(), 7..=33), (level.clone(), 1..=3)], turned_on.clone(), 4),
         "old clients fail on a level of 0"
     );
-    assert_eq!(told(4), (vec![(group, 0..=1), (metadata, 7..=33), (level, 1..=2), (transaction, 0..=2)], turned_on, 3));
+    assert_eq!(told(4), (vec![(group, 0..=1), (metadata, 7..=33), (level, 1..=3), (transaction, 0..=2)], turned_on, 4));
 }
 
 #[test]
