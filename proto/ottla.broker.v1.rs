@@ -306,11 +306,13 @@ pub struct LendCleanedReply {
     pub next: i64,
     #[prost(bool, tag = "4")]
     pub ends_segment: bool,
-    /// The lender's cleaned end and horizon.
+    /// The lender's cleaned end, its horizon, and the size of its cleaned segments.
     #[prost(int64, tag = "5")]
     pub end: i64,
     #[prost(int64, tag = "6")]
     pub horizon: i64,
+    #[prost(uint64, tag = "7")]
+    pub size_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndRequest {

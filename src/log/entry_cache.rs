@@ -73,6 +73,14 @@ impl EntryCache {
         }
     }
 
+    /// Forgets the entries below `index`, whose segments are deleted: a file that is mapped keeps its space.
+    pub(super) fn forget_before(&mut self, index: RaftIndex) {
+        while self.entries.front().is_some_and(|(_, entry)| entry.id.index < index) {
+            self.let_batch_go(0);
+            self.entries.pop_front();
+        }
+    }
+
     /// Forgets all.
     pub(in crate::log) fn clear(&mut self) {
         *self = Self::default();

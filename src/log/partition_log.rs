@@ -371,7 +371,7 @@ impl Log {
         self.report_damage(&found);
         let mut loaded = self.loaded.lock();
         loaded.retain(|it| !Arc::ptr_eq(it, segment));
-        loaded.push_back(Arc::clone(segment));
+        loaded.extend((!segment.is_removed()).then(|| Arc::clone(segment)));
         while loaded.len() > LOADED_INDEXES {
             let dropped = loaded.pop_front().expect("it was just counted");
             let mut state = dropped.lock();
@@ -384,7 +384,8 @@ impl Log {
 
     /// Lets go of segments that have left the log: while a file is open or mapped, its space is not free.
     pub(super) fn unload(&self, gone: &[Arc<Segment>]) {
-        self.loaded.lock().retain(|loaded| !gone.iter().any(|gone| Arc::ptr_eq(loaded, gone)));
+        gone.iter().for_each(|segment| segment.lock().removed = true);
+        self.loaded.lock().retain(|loaded| !loaded.is_removed());
     }
 
     /// Writes a sealed segment's index file in the background.

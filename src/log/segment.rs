@@ -67,7 +67,7 @@ pub(super) struct State {
     /// When `Log::roll_due` was first asked, if the first batch has no timestamp.
     pub(super) first_age_check: Option<Timestamp>,
     /// Whether the file is, or is about to be, removed. Its index is not written then.
-    removed: bool,
+    pub(super) removed: bool,
     /// How often damage was narrowed down or mended: what a thread read before is out of date.
     mended: u64,
 }

@@ -182,6 +182,7 @@ impl Log {
             shared.dirty.retain(|it| !removed.iter().any(|gone| Arc::ptr_eq(it, gone)));
             // The entries that stay keep their terms: a truncation needs the term of the entry before it.
             if let Some(first) = shared.segments.first() {
+                shared.recent.forget_before(first.name.first_index);
                 // Consumers of cleaned segments ask where those epochs end.
                 let cleaned = shared.cleaned.segments.first().map(|it| shared.epochs.start_of(it.name.first_offset));
                 shared.epochs.forget_before(first.name.first_index.min(cleaned.unwrap_or(first.name.first_index)));

@@ -38,3 +38,9 @@ pub(crate) async fn swap(log: &Arc<Log>, swap: Swap) -> Result<(), CleanError> {
     log.swap(swap, Box::new(move |outcome| drop(tell.send(outcome))));
     swapped.await.unwrap_or(Err(LogError::Closed.into()))
 }
+
+/// Waits for [`Log::check_room_to_clean`].
+pub(crate) async fn check_room_to_clean(log: &Arc<Log>, bytes: u64) -> Result<(), CleanError> {
+    let (disk, log) = (log.disk(), Arc::clone(log));
+    on_disk(&disk, Lane::Background, move || log.check_room_to_clean(bytes)).await.map_err(|_| LogError::Closed)?
+}

@@ -19,7 +19,7 @@ use crate::ids::PartitionId;
 use crate::log::LogError;
 use crate::log::cleaned::{CleanError, CleanOptions, Pass};
 use crate::log::disk::Lane;
-use crate::raft::blocking::{on_disk, swap};
+use crate::raft::blocking::{check_room_to_clean, on_disk, swap};
 use crate::replica::{Replica, log_config};
 use crate::sync::Mutex;
 
@@ -44,8 +44,16 @@ struct Queue {
     /// With their dirty ratios.
     waiting: BTreeMap<PartitionId, u32>,
     running: Option<PartitionId>,
-    /// Partitions whose last pass has failed, and why.
-    blocked: BTreeMap<PartitionId, (RetryPause, String)>,
+    /// Partitions whose last pass has failed.
+    blocked: BTreeMap<PartitionId, Blocked>,
+}
+
+#[derive(Clone)]
+struct Blocked {
+    pause: RetryPause,
+    waits_for: String,
+    /// The bytes that it has lacked. To find that out again, it would read all that is dirty.
+    room: Option<u64>,
 }
 
 impl Cleaner {
@@ -63,12 +71,12 @@ impl Cleaner {
     pub(super) fn add(&self, id: PartitionId, dirty_ratio: u32) -> Option<String> {
         let mut queue = self.queue.lock();
         let blocked = queue.blocked.get(&id).cloned();
-        if queue.running != Some(id) && blocked.as_ref().is_none_or(|(pause, _)| pause.until <= Instant::now()) {
+        if queue.running != Some(id) && blocked.as_ref().is_none_or(|blocked| blocked.pause.until <= Instant::now()) {
             queue.waiting.insert(id, dirty_ratio);
             drop(queue);
             self.wake.notify_one();
         }
-        blocked.map(|(_, why)| why)
+        blocked.map(|blocked| blocked.waits_for)
     }
 
     /// Forgets the failures of a partition that needs no pass.
@@ -118,11 +126,12 @@ impl Cleaner {
             error => format!("the disk: {error}"),
         };
         let last = self.queue.lock().blocked.get(&id).cloned();
-        if last.as_ref().is_none_or(|(_, before)| *before != why) {
+        if last.as_ref().is_none_or(|last| last.waits_for != why) {
             tracing::warn!(partition = %id, waits_for = why, "a cleaning is postponed");
         }
-        let pause = RetryPause::after(last.map(|(pause, _)| pause), AGAIN_AFTER, Instant::now() + took);
-        self.queue.lock().blocked.insert(id, (pause, why));
+        let pause = RetryPause::after(last.map(|last| last.pause), AGAIN_AFTER, Instant::now() + took);
+        let room = if let CleanError::Room(bytes) = error { Some(*bytes) } else { None };
+        self.queue.lock().blocked.insert(id, Blocked { pause, waits_for: why, room });
     }
 
     async fn pass(&self, replica: &Replica) -> Result<(), CleanError> {
@@ -130,10 +139,17 @@ impl Cleaner {
         if cleaning.is_done(log.cleaned()) {
             return Ok(());
         }
+        let lacked = self.queue.lock().blocked.get(&log.id()).and_then(|blocked| blocked.room);
+        if let Some(bytes) = lacked {
+            check_room_to_clean(log, bytes).await?;
+        }
         // The journal is about to name offsets of this log (`durable-before-named`).
         replica.group().flushed().await.map_err(|_| LogError::Closed)?;
         log.mark_flushed();
-        let (mut pass, mut next) = (Box::new(Pass::begin(log, cleaning, self.options(replica))?), Instant::now());
+        let (mut pass, mut next) = (
+            Box::new(Pass::begin(log, cleaning, self.options(replica))?.starting_at(replica.log_start())),
+            Instant::now(),
+        );
         loop {
             let began = Instant::now();
             let stepped = on_disk(&log.disk(), Lane::Background, move || pass.step().map(|step| (pass, step))).await;

@@ -27,6 +27,8 @@ pub(super) struct Visited {
     pub(super) figures: CompactionFigures,
     /// An offset that is cleaned here, and since when the Raft cut waits to get there.
     cut_waits: Option<(Offset, Instant)>,
+    /// While replicas are filled: a count of what they were sent, and when it last changed.
+    filled: Option<(u64, Instant)>,
     /// When `max.compaction.lag.ms` last brought a cleaning on.
     overdue: Option<Instant>,
     /// How many requests of operators the last cleaning answers.
@@ -146,7 +148,7 @@ impl Visit {
 
     /// Lets Raft's log be purged as far as no other replica needs it. Returns whether that is all that is cleaned.
     fn move_cut(&mut self) -> bool {
-        let (log, now) = (self.replica.log(), Instant::now());
+        let (log, now) = (Arc::clone(self.replica.log()), Instant::now());
         let mut limit = self.state().cleaned().map_or(Offset(0), |(upto, _)| upto);
         if self.fills_replica() {
             // Behind the next cut it would need another copy.
@@ -169,11 +171,19 @@ impl Visit {
         cleaned.cut_limit == cleaned.end
     }
 
-    /// Whether this replica leads, and hears one that is new or behind the Raft cut.
-    fn fills_replica(&self) -> bool {
-        let (members, cut) = (self.replica.group().members(), self.replica.log().state().purged.map(|cut| cut.index));
-        let mut filled = members.held.iter().filter(|(other, held)| members.learners.contains(other) || **held < cut);
-        filled.any(|(other, _)| self.cleaner.partitions.node.is_alive(other.broker))
+    /// Whether this replica leads, and one that is new or behind the Raft cut gets on. One that is offline, or has no
+    /// room, must not fill this disk too.
+    fn fills_replica(&mut self) -> bool {
+        let (log, members) = (self.replica.log(), self.replica.group().members());
+        let cut = log.state().purged.map(|cut| cut.index);
+        let filled = members.held.iter().filter(|(other, held)| {
+            (members.learners.contains(other) || **held < cut) && self.cleaner.partitions.node.is_alive(other.broker)
+        });
+        let sent =
+            filled.map(|(_, held)| held.map_or(0, |held| held.0) + log.cleaned().lendings).reduce(u64::wrapping_add);
+        self.last.filled =
+            sent.map(|sent| self.last.filled.filter(|(before, _)| *before == sent).unwrap_or((sent, Instant::now())));
+        self.last.filled.is_some_and(|(_, since)| since.elapsed() < self.cut_patience.max(STEP_PATIENCE))
     }
 
     /// Proposes a cleaning if one is due. Otherwise returns what it waits for.

@@ -31,6 +31,8 @@ pub struct Lent {
     pub end: Offset,
     /// Its horizon at that time.
     pub horizon: Offset,
+    /// The size of its cleaned segments.
+    pub size_bytes: u64,
 }
 
 impl Log {
@@ -41,7 +43,13 @@ impl Log {
     pub fn lend_cleaned(&self, range: Range<Offset>, max_bytes: u64) -> Result<Lent, CleanError> {
         self.despite_swaps(|| {
             let cleaned = self.cleaned();
-            let lent = Lent { next: range.start, end: cleaned.end, horizon: cleaned.horizon, ..Lent::default() };
+            let lent = Lent {
+                next: range.start,
+                end: cleaned.end,
+                horizon: cleaned.horizon,
+                size_bytes: self.cleaned_bytes(),
+                ..Lent::default()
+            };
             if range.is_empty() || range.end > cleaned.end {
                 return Ok(lent);
             }
@@ -51,6 +59,7 @@ impl Log {
                 entries.extend_from_slice(if fits { entry } else { &[] });
                 Ok(fits)
             })?;
+            self.shared_mut().cleaned.state.lendings += 1;
             Ok(Lent { entries: entries.into(), next: scanned.next, ends_segment: scanned.ends_segment, ..lent })
         })
     }

@@ -55,13 +55,15 @@ pub(super) struct Filter {
     horizon: Offset,
     /// Producers of which records were kept since their last marker.
     unmarked: BTreeSet<i64>,
+    /// Whether a batch has stayed whose keys are not known. Any later tombstone may delete one of them.
+    has_unread: bool,
     kept: Vec<u8>,
     flaws: Flaws,
 }
 
 impl Filter {
     pub(super) fn new(newest: KeyMap, horizon: Offset, flaws: Flaws) -> Self {
-        Self { newest, horizon, unmarked: BTreeSet::new(), kept: Vec::new(), flaws }
+        Self { newest, horizon, unmarked: BTreeSet::new(), has_unread: false, kept: Vec::new(), flaws }
     }
 
     /// Writes what stays of a batch.
@@ -82,6 +84,7 @@ impl Filter {
                 _ => Some((left, Cow::Owned(unpacked.codec.compress(&self.kept)))),
             }
         } else {
+            self.has_unread = true;
             Some(whole())
         };
         let Some((header, records)) = left else {
@@ -111,10 +114,11 @@ impl Filter {
         for (offset, record) in unpacked.records() {
             if let Some(key) = record.key {
                 let is_old = offset < self.horizon || self.flaws.has(Flaw::TombstoneDroppedEarly);
-                if (record.is_tombstone && is_old) || self.newest.has_newer(key, offset) {
+                let expires = record.is_tombstone && !self.has_unread;
+                if (expires && is_old) || self.newest.has_newer(key, offset) {
                     continue;
                 }
-                if record.is_tombstone {
+                if expires {
                     out.expires(offset);
                 }
             }

@@ -13,7 +13,6 @@ use super::swap::Swap;
 use super::writer::SegmentWriter;
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{Offset, ProducerId};
-use crate::log::append::room_for_batches;
 use crate::log::entry::kind_of;
 use crate::log::error::LogError;
 use crate::log::partition_log::Log;
@@ -80,6 +79,7 @@ pub struct Pass {
     /// The log's cleaned segments at the beginning, with the swaps of this pass counted.
     before: CleanedState,
     horizon: Offset,
+    log_start: Offset,
     /// The offsets that are still to be mapped, or else to be written.
     left: Range<Offset>,
     /// While keys are mapped: how many bytes and records with keys were read, and how many other records.
@@ -117,12 +117,19 @@ impl Pass {
             options,
             before,
             horizon,
+            log_start: Offset(0),
             left,
             mapping: Some((0, 0, 0)),
             filter,
             aborts,
             out: None,
         })
+    }
+
+    /// Has the pass leave out the batches below a log start that is committed.
+    #[must_use]
+    pub fn starting_at(self, log_start: Offset) -> Self {
+        Self { log_start, ..self }
     }
 
     /// Takes the next step. Blocks.
@@ -177,12 +184,11 @@ impl Pass {
 
     /// Checks that the disk has room for the mapped records that stay, and for one old segment beside its new one.
     fn check_room(&self, staying: u64) -> Result<(), CleanError> {
-        let needed = staying + self.log.cleaned_bytes().min(self.options.segment_bytes * 3 / 2);
-        if room_for_batches(self.log.disk.space()?) < needed { Err(CleanError::Room(needed)) } else { Ok(()) }
+        self.log.check_room_to_clean(staying + self.log.cleaned_bytes().min(self.options.segment_bytes * 3 / 2))
     }
 
     fn rewrite(&mut self) -> Result<Step, CleanError> {
-        let Self { log, options, filter, aborts, left, .. } = self;
+        let Self { log, options, filter, aborts, left, log_start, .. } = self;
         let out = match &mut self.out {
             Some(out) => out,
             // Retention has deleted all of it.
@@ -191,7 +197,7 @@ impl Pass {
         };
         let size = out.size_bytes();
         let scanned = log.scan(left.clone(), options.step_bytes, |header, batch| {
-            if aborts.counts(log, header)? {
+            if header.next_offset() > log_start.0 && aborts.counts(log, header)? {
                 filter.write(header, batch, out)?;
             }
             Ok(true)

@@ -22,6 +22,8 @@ pub struct CleanedState {
     pub cut_limit: Offset,
     /// How often they were swapped since the log was opened.
     pub swaps: u64,
+    /// How often some of their entries were lent since then.
+    pub lendings: u64,
 }
 
 #[derive(Default)]

@@ -183,6 +183,16 @@ impl SegmentWriter {
     }
 }
 
+impl Log {
+    /// Checks that so many bytes of cleaned segments fit on the disk, beside what the broker keeps free. Blocks.
+    ///
+    /// # Errors
+    /// [`CleanError::Room`]; those of the disk.
+    pub fn check_room_to_clean(&self, bytes: u64) -> Result<(), CleanError> {
+        if room_for_batches(self.disk.space()?) < bytes { Err(CleanError::Room(bytes)) } else { Ok(()) }
+    }
+}
+
 /// Changes a log's files, unless it is closed: they may be another replica's then.
 fn while_open<T>(log: &Log, change: impl FnOnce() -> io::Result<T>) -> Result<T, CleanError> {
     Ok(log.background.now(|| (!log.is_closed()).then(change)).flatten().ok_or(LogError::Closed)??)

@@ -62,7 +62,14 @@ impl Log {
                 .read_index_file(self.disk.as_ref(), ABORTED)?
                 .and_then(|bytes| AbortedIndex::decode(&bytes).ok());
             let stored = stored.filter(|index| index.end.offset == end.offset && index.end.pos <= end.pos);
-            let index = stored.unwrap_or_else(|| AbortedIndex::new(Point::start_of(segment.name)));
+            let index = match (stored, self.cleaned().end) {
+                (Some(stored), _) => stored,
+                // What is cleaned is not asked for, and no other replica could mend it any more.
+                (None, cleaned) if cleaned > segment.name.first_offset => {
+                    AbortedIndex::new(self.find_offset(segment, cleaned)?)
+                }
+                (None, _) => AbortedIndex::new(Point::start_of(segment.name)),
+            };
             segment.lock().aborted.get_or_insert(Box::new(index));
             return Ok(());
         };

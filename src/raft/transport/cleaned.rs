@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tonic::Status;
 
@@ -12,18 +13,20 @@ use crate::log::cleaned::{CleanedCopy, Lent};
 use crate::log::disk::Lane;
 use crate::log::{Checkpoint, Log};
 use crate::protocol::batch::crc32c;
-use crate::raft::blocking::{on_disk, swap};
+use crate::raft::blocking::{check_room_to_clean, on_disk, swap};
 use crate::raft::node::Node;
 
 /// What is lent at a time; always one entry at least.
 const LENT_BYTES: u64 = 1 << 20;
+/// How long a replica waits before it refuses a snapshot: the leader sends it again at once.
+const REFUSE_AFTER: Duration = Duration::from_secs(1);
 
 /// Lends what a peer asks for, at the rate of moves. While a voter is away, writes may wait for that peer: then at once.
 pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Result<proto::LendCleanedReply, Status> {
     let (group, disk) = (log.id(), log.disk());
     let lent = on_disk(&disk, Lane::Read, move || log.lend_cleaned(range, LENT_BYTES)).await;
     let lent = lent.map_err(|error| Status::unavailable(error.to_string()))?;
-    let Lent { entries, next, ends_segment, end, horizon } =
+    let Lent { entries, next, ends_segment, end, horizon, size_bytes } =
         lent.map_err(|error| Status::data_loss(error.to_string()))?;
     if !entries.is_empty() && node.hears_all_voters(group) {
         node.peers().pace().take(entries.len()).await;
@@ -35,6 +38,7 @@ pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Re
         ends_segment,
         end: end.0,
         horizon: horizon.0,
+        size_bytes,
     })
 }
 
@@ -44,12 +48,12 @@ async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<Len
     let link = node.peers().link(broker).ok_or_else(|| format!("no address of broker {broker} is known"))?;
     let request = proto::LendCleanedRequest { target: Some(lender.into()), first: range.start.0, end: range.end.0 };
     let reply = link.data().lend_cleaned(link.request(request)).await;
-    let proto::LendCleanedReply { entries, crc, next, ends_segment, end, horizon } =
+    let proto::LendCleanedReply { entries, crc, next, ends_segment, end, horizon, size_bytes } =
         reply.map_err(|status| format!("{link:?}: {}", status.message()))?.into_inner();
     if crc != crc32c(&[&entries]) {
         return Err(format!("{link:?}: entries were damaged on their way"));
     }
-    Ok(Lent { entries, next: Offset(next), ends_segment, end: Offset(end), horizon: Offset(horizon) })
+    Ok(Lent { entries, next: Offset(next), ends_segment, end: Offset(end), horizon: Offset(horizon), size_bytes })
 }
 
 /// Asks another replica for its cleaned end.
@@ -67,6 +71,13 @@ pub(crate) async fn copy(node: &Node, log: &Arc<Log>, from: ReplicaId, mut copy:
     swap(log, copy.into_swap()).await.map_err(|error| error.to_string())
 }
 
+/// Copies all cleaned segments up to `end`, if the disk has room for them beside the present ones.
+async fn copy_whole(node: &Node, log: &Arc<Log>, from: ReplicaId, end: Offset) -> Result<(), String> {
+    let bytes = borrow(node, Target { group: log.id(), replica: from }, Range::default()).await?.size_bytes;
+    check_room_to_clean(log, bytes).await.map_err(|error| error.to_string())?;
+    copy(node, log, from, CleanedCopy::whole(log, end)).await
+}
+
 /// Makes sure that the cleaned segments here hold all records before a snapshot, which may purge the log up to there.
 pub(super) async fn copy_for_snapshot(
     node: &Node,
@@ -76,10 +87,11 @@ pub(super) async fn copy_for_snapshot(
 ) -> Result<(), String> {
     let (partition, end) = (log.id(), snapshot.next_offset);
     if log.cleaned().end < end {
-        let copied = copy(node, log, leader, CleanedCopy::whole(log, end)).await;
-        copied.inspect_err(
-            |why| tracing::warn!(%partition, why, "cleaned segments could not be copied; it is tried again"),
-        )?;
+        if let Err(why) = copy_whole(node, log, leader, end).await {
+            tracing::warn!(%partition, why, "cleaned segments could not be copied; it is tried again");
+            tokio::time::sleep(REFUSE_AFTER).await;
+            return Err(why);
+        }
         tracing::info!(%partition, %leader, %end, "cleaned segments were copied: this replica was behind the leader's log");
     }
     Ok(())
