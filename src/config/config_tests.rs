@@ -67,6 +67,9 @@ offsets_retention_minutes = 4
 [transactions]
 timeout_max_ms = 3600000
 verify_partitions = false
+[compaction]
+memory_bytes = 5000000
+bytes_per_second = 16
 [limits]
 connections = 11
 request_bytes = 2000000
@@ -100,6 +103,7 @@ fn every_key_can_be_set() {
     assert_eq!((config.groups.initial_rebalance_delay_ms, config.groups.offsets_retention_minutes), (0, 4));
     assert_eq!(config.cluster.transaction_version, 1);
     assert_eq!(config.transactions, Transactions { timeout_max_ms: 3_600_000, verify_partitions: false });
+    assert_eq!(config.compaction, Compaction { memory_bytes: 5_000_000, bytes_per_second: 16 });
     assert_eq!(config.limits.producer_idle_seconds, 14);
     assert_eq!(config.limits.scrub_bytes_per_second, 15);
     assert_eq!(config.log.format, LogFormat::Json);

@@ -40,6 +40,8 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("groups.members", false, false),
     ("groups.offsets_retention_minutes", false, false),
     ("transactions.timeout_max_ms", false, false),
+    ("compaction.memory_bytes", false, false),
+    ("compaction.bytes_per_second", true, false),
     ("limits.connections", false, false),
     ("limits.request_bytes", false, false),
     ("limits.in_flight_bytes", false, false),

@@ -44,6 +44,44 @@ fn a_snapshot_keeps_its_bytes() {
 }
 
 #[test]
+fn compaction_keeps_its_bytes_in_commands_and_snapshots() {
+    let clean = Command::Clean(Cleaning { horizon: Offset(5), upto: Offset(7), high_watermark: Offset(258) });
+    let cleaning = [0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 1, 2];
+    let time = [0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 3, 232];
+    let mut machine = PartitionMachine::default();
+    for (command, tag, body) in [(clean, 3, &cleaning[..]), (Command::Cleaned(Offset(7), Timestamp(1000)), 4, &time)] {
+        let bytes = command.encode();
+        assert_eq!((bytes[0], &bytes[1..]), (tag, body));
+        assert_eq!(Command::decode(&bytes), Ok(command));
+        assert!((0..bytes.len()).all(|len| Command::decode(&bytes[..len]).is_err()));
+        apply(&mut machine, Payload::Command(&bytes)).unwrap();
+    }
+    let golden = [
+        &[4][..],      // version
+        &[0; 8],       // log start
+        &[0; 4],       // producers
+        &[0; 4],       // producers with transactions
+        &[0; 12],      // from where aborts are listed, and how many
+        &cleaning,     // horizon, end, high watermark
+        &[0, 0, 0, 1], // times
+        &time,         // cleaned end, time
+    ]
+    .concat();
+    assert_eq!(machine.snapshot().as_ref(), golden);
+    assert_eq!(PartitionMachine::restore(&golden), Ok(machine));
+    assert!((0..golden.len()).all(|len| PartitionMachine::restore(&golden[..len]).is_err()));
+}
+
+#[test]
+fn a_cleaning_whose_offsets_are_out_of_order_is_refused() {
+    for offsets in [[-1, 2, 3], [3, 2, 3], [1, 4, 3]] {
+        let [horizon, upto, high_watermark] = offsets.map(Offset);
+        let bytes = Command::Clean(Cleaning { upto, horizon, high_watermark }).encode();
+        assert_eq!(Command::decode(&bytes), Err(StateError::Invalid("cleaning")));
+    }
+}
+
+#[test]
 fn log_start_never_moves_back() {
     let mut machine = PartitionMachine::default();
     for (offset, expected) in [(5, 5), (3, 5), (9, 9)] {
@@ -58,8 +96,8 @@ fn what_a_newer_version_wrote_stops_and_changes_nothing() {
     let newer = StateError::Newer { what: "partition command", number: 99 };
     assert_eq!(apply(&mut machine, Payload::Command(&[99, 1])), Err(MachineError::Command(newer)));
     assert_eq!(machine, PartitionMachine::default());
-    let newer = StateError::Newer { what: "version", number: 4 };
-    assert_eq!(PartitionMachine::restore(&[4]), Err(MachineError::Snapshot(newer)));
+    let newer = StateError::Newer { what: "version", number: 5 };
+    assert_eq!(PartitionMachine::restore(&[5]), Err(MachineError::Snapshot(newer)));
 }
 
 #[test]

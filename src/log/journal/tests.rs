@@ -7,8 +7,10 @@ use bytes::Bytes;
 use super::*;
 use crate::ids::{Offset, PartitionIndex, RaftIndex, Term, TopicId};
 use crate::log::checkpoint::{Checkpoint, FilePosition, FlushedPoint};
+use crate::log::cleaned::manifest::CleanedFile;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
+use crate::log::entry::Point;
 use crate::log::epochs::EpochStart;
 use crate::log::name::SegmentName;
 use crate::sync::Mutex;
@@ -567,4 +569,23 @@ fn the_bytes_of_format_version_1_do_not_change() {
     let mut bytes = vec![0; usize::try_from(file.len().expect("a length")).expect("small")];
     file.read_at(0, &mut bytes).expect("read");
     crate::log::test_kit::assert_golden("journal", &bytes);
+}
+
+#[test]
+fn the_record_of_cleaned_segments_keeps_its_bytes() {
+    let file = |first, generation, first_expiring| CleanedFile {
+        name: SegmentName { first_index: RaftIndex(0), first_offset: Offset(first), generation },
+        end: Point { pos: 900, index: RaftIndex(6), offset: Offset(first + 16) },
+        first_expiring,
+        terms: vec![(RaftIndex(0), Term(2)), (RaftIndex(4), Term(3))],
+    };
+    let files = vec![file(16, 7, None), file(32, 9, Some(Offset(40)))];
+    let (manifest, disk) = (Manifest { end: Offset(48), horizon: Offset(20), files }, MemDisk::inline());
+    Journal::create(shared(&disk)).expect("created").put_cleaned(GROUP, manifest.clone(), ignore());
+    let group = Journal::open(shared(&disk.after_power_cut())).expect("whole").group(GROUP);
+    assert_eq!(group.cleaned.as_deref(), Some(&manifest));
+    // These are the records that a journal is written anew from.
+    let mut bytes = Vec::new();
+    group.records(GROUP).iter().for_each(|record| record.encode(&mut bytes));
+    crate::log::test_kit::assert_golden("journal-cleaned", &bytes);
 }

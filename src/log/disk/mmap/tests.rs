@@ -64,6 +64,24 @@ fn files(disk: &MmapDisk, n: usize) -> Vec<Arc<dyn DiskFile>> {
 }
 
 #[test]
+fn idle_descriptors_are_closed_if_their_files_allow_it_and_are_synced() {
+    let (dir, disk) = disk(MmapOptions::default());
+    let [active, idle, read, unsynced] = &files(&disk, 4)[..] else { panic!("four files") };
+    [active, idle, read].iter().for_each(|file| file.sync().unwrap());
+    [idle, read, unsynced].iter().for_each(|file| file.close_when_idle());
+    let left_open = || {
+        disk.close_idle();
+        descriptors(dir.path())
+    };
+    assert_eq!(left_open(), 4, "all were just used");
+    get(&**read, 0, 6);
+    assert_eq!([left_open(), left_open(), left_open()], [3, 2, 2]);
+    assert_eq!(get(&**idle, 0, 6), b"file 1");
+    unsynced.sync().unwrap();
+    assert_eq!([left_open(), left_open()], [3, 1]);
+}
+
+#[test]
 fn descriptors_of_clean_files_are_closed_and_opened_again_on_use() {
     let (dir, disk) = disk(MmapOptions { open_files: 4, ..MmapOptions::default() });
     let files = files(&disk, 30);

@@ -1,0 +1,203 @@
+//! Copies of cleaned segments, and their damage: found by the scrub, mended by a copy, or given up offline.
+
+use super::test_kit::{Dice, OPTIONS, Replica};
+use super::test_model::Outcome;
+use super::{CleanError, CleanOptions, CleanedCopy, Lent};
+use crate::ids::Offset;
+use crate::log::LogError;
+use crate::log::disk::mem_disk::MemDisk;
+use crate::log::disk::{Disk, Open};
+use crate::log::journal::Journal;
+use crate::log::name::cleaned_directory;
+use crate::log::repair::{Examined, examine};
+use crate::log::test_kit::PARTITION;
+use crate::protocol::batch::BatchHeader;
+
+fn complete(mut copy: CleanedCopy, lender: &Replica, borrower: &mut Replica) -> Result<(), CleanError> {
+    while !copy.wanted().is_empty() {
+        copy.take(&lender.log.lend_cleaned(copy.wanted(), 300)?)?;
+    }
+    borrower.swap(copy.into_swap())
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Harm {
+    Flip(u64),
+    Shorten(u64),
+    Remove,
+    RemoveAll,
+}
+
+/// Calls `each` with copies of a replica whose second cleaned segment is harmed, each in another way.
+fn harmed(whole: &Replica, each: impl Fn(MemDisk) -> Outcome) -> Outcome {
+    let path = &whole.cleaned_paths()[1];
+    let len = whole.log.readable_segments()[1].size_bytes;
+    // No CRC covers the first 17 bytes of an entry.
+    let flips = (0..17).chain((17..len).step_by(13)).map(Harm::Flip);
+    for harm in flips.chain([0, 30, len / 2, len - 1].map(Harm::Shorten)).chain([Harm::Remove, Harm::RemoveAll]) {
+        let disk = whole.disk.after_power_cut();
+        match harm {
+            Harm::Flip(pos) => disk.flip_bit(path, pos, (pos % 8).try_into()?)?,
+            Harm::Shorten(len) => disk.open(path, Open::Existing)?.set_len(len)?,
+            Harm::Remove => disk.remove_file(path)?,
+            Harm::RemoveAll => disk.remove_dir_all(&cleaned_directory(PARTITION))?,
+        }
+        each(disk).map_err(|error| format!("{harm:?}: {error}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_copy_ends_with_the_same_records_although_the_lender_cleans_meanwhile() -> Outcome {
+    for seed in 0..10 {
+        let (mut lender, mut dice) = (Replica::cleaned(seed, 30)?, Dice(seed));
+        let mut borrower = Replica::cleaned(seed, 30)?;
+        for replica in [&mut lender, &mut borrower] {
+            replica.write(&mut Dice(seed + 100), 15)?;
+            replica.decide_all(Offset(0));
+        }
+        lender.clean(OPTIONS)?;
+        let end = lender.log.cleaned().end;
+        for replica in [&mut lender, &mut borrower] {
+            replica.write(&mut Dice(seed + 200), 15)?;
+            replica.decide_all(end);
+        }
+        let (mut copy, mut pass) = (CleanedCopy::whole(&borrower.log, end), lender.begin(OPTIONS)?);
+        while !copy.wanted().is_empty() {
+            copy.take(&lender.log.lend_cleaned(copy.wanted(), dice.pick(&[1, 300]))?)?;
+            for _ in 0..dice.below(12) {
+                if !lender.is_done() {
+                    lender.step(&mut pass)?;
+                }
+            }
+        }
+        borrower.swap(copy.into_swap())?;
+        borrower.check_files()?;
+        borrower.purge()?;
+        let mut borrower = Replica::open(borrower.disk.after_power_cut(), borrower.model)?;
+        borrower.check_every(7)?;
+        borrower.clean(OPTIONS)?;
+        lender.clean(OPTIONS)?;
+        assert_eq!(borrower.rows()?, lender.rows()?, "seed {seed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_power_cut_leaves_all_of_a_copy_or_nothing() -> Outcome {
+    let (lender, before) = (Replica::cleaned(1, 30)?, Replica::written(1, 30)?);
+    let end = lender.log.cleaned().end;
+    for at in 0.. {
+        let mut borrower = Replica::open(before.disk.after_power_cut().seeded(at), before.model.clone())?;
+        borrower.disk.cut_power_at(borrower.disk.ops() + at);
+        let copied = complete(CleanedCopy::whole(&borrower.log, end), &lender, &mut borrower);
+        assert!(copied.is_ok() || borrower.disk.is_cut(), "{copied:?}");
+        let mut borrower = Replica::open(borrower.disk.after_power_cut(), borrower.model)?;
+        assert!([Offset(0), end].contains(&borrower.log.cleaned().end));
+        borrower.check_every(37)?;
+        borrower.check_files()?;
+        if copied.is_ok() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_copy_without_its_snapshot_counts_as_forgotten_entries() -> Outcome {
+    let (lender, mut borrower) = (Replica::cleaned(1, 30)?, Replica::written(1, 3)?);
+    complete(CleanedCopy::whole(&borrower.log, lender.log.cleaned().end), &lender, &mut borrower)?;
+    assert_eq!(borrower.restart().unwrap_err().to_string(), "the log has forgotten entries");
+    Ok(())
+}
+
+#[test]
+fn what_is_lent_wrongly_is_refused() -> Outcome {
+    let (lender, borrower) = (Replica::cleaned(1, 30)?, Replica::new(0)?);
+    let end = lender.log.cleaned().end;
+    let good = lender.log.lend_cleaned(Offset(0)..end, 1 << 20)?;
+    let take = |lent: Lent| CleanedCopy::whole(&borrower.log, end).take(&lent);
+    let is_refused = |lent| matches!(take(lent), Err(CleanError::Unfit(_)));
+    let with = |entries: Vec<u8>| Lent { entries: entries.into(), ..good.clone() };
+    take(good.clone())?;
+    assert!(is_refused(Lent { end: Offset(end.0 - 1), ..good.clone() }));
+    assert!(is_refused(Replica::cleaned(1, 10)?.log.lend_cleaned(Offset(0)..end, 300)?));
+    for next in [i64::MIN, 0, 1, end.0 + 1, i64::MAX] {
+        assert!(is_refused(Lent { next: Offset(next), ..good.clone() }), "{next}");
+    }
+    assert!(is_refused(with(good.entries.repeat(2))));
+    assert!(is_refused(with(good.entries[..good.entries.len() - 1].to_vec())));
+    for (pos, mask) in (0..good.entries.len()).flat_map(|pos| [(pos, 1), (pos, 0x80)]) {
+        let mut entries = good.entries.to_vec();
+        entries[pos] ^= mask;
+        // A wrong offset or epoch may go unnoticed, since no CRC covers them.
+        assert!(is_refused(with(entries)) || is_in_stamp(&good.entries, pos), "byte {pos}");
+        assert!(matches!(take(with(good.entries[pos..].to_vec())), Ok(()) | Err(CleanError::Unfit(_))));
+        borrower.check_files()?;
+    }
+    Ok(())
+}
+
+/// Whether a byte is among the first 16 of its entry.
+fn is_in_stamp(entries: &[u8], pos: usize) -> bool {
+    let size = BatchHeader::parse(entries).unwrap().size_bytes();
+    if pos < size { pos < 16 } else { is_in_stamp(&entries[size..], pos - size) }
+}
+
+#[test]
+fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
+    let (whole, mut lender) = (Replica::cleaned(1, 30)?, Replica::written(1, 30)?);
+    lender.clean(CleanOptions { segment_bytes: 1 << 20, ..OPTIONS })?;
+    whole.scrub()?;
+    assert!(whole.log.cleaned_damage().is_empty() && CleanedCopy::of_damaged(&whole.log, Offset(0)).is_none());
+    harmed(&whole, |disk| {
+        let mut replica = Replica::open(disk, whole.model.clone())?;
+        replica.scrub()?;
+        let damage = replica.log.cleaned_damage().pop().ok_or("the scrub finds nothing")?;
+        assert!(replica.rows().is_err() && replica.log.damage().is_empty());
+        assert!(matches!(replica.begin(OPTIONS), Err(CleanError::Log(LogError::Damaged(_)))));
+        assert!(replica.log.lend_cleaned(damage.segment.first_offset..replica.log.cleaned().end, 1 << 20).is_err());
+        while let Some(damage) = replica.log.cleaned_damage().pop() {
+            let copy = CleanedCopy::of_damaged(&replica.log, damage.segment.first_offset).ok_or("no copy begins")?;
+            complete(copy, &lender, &mut replica)?;
+        }
+        replica.check_files()?;
+        replica.restart()?;
+        assert!(replica.is_done());
+        replica.check_every(37)
+    })
+}
+
+#[test]
+fn the_scrub_writes_again_what_is_whole_in_the_page_cache() -> Outcome {
+    let replica = Replica::cleaned(1, 30)?;
+    replica.disk.rot_bit(&replica.cleaned_paths()[0], 40, 0)?;
+    assert_eq!(replica.scrub()?, 1);
+    Replica::open(replica.disk.after_power_cut(), replica.model)?.check()
+}
+
+#[test]
+fn an_offline_repair_gives_up_only_what_is_damaged() -> Outcome {
+    let look =
+        |disk: &MemDisk| -> Outcome<Examined> { Ok(examine(disk, &Journal::inspect(disk)?[&PARTITION], PARTITION)?) };
+    let whole = Replica::cleaned(1, 30)?;
+    let rows = whole.rows()?;
+    assert_eq!(look(&whole.disk)?.holes, []);
+    harmed(&whole, |disk| {
+        let found = look(&disk)?;
+        let damage = &found.holes.first().ok_or("no hole is found")?.damage;
+        let is_all_there =
+            disk.open(&damage.path, Open::ReadOnly).is_ok_and(|it| it.len().unwrap() >= damage.position.end);
+        assert!(!is_all_there || damage.indexes.start.next() == damage.indexes.end, "one bit costs {damage}");
+        found.apply(&disk)?;
+        let mut replica = Replica::open(disk.after_power_cut(), whole.model.clone())?;
+        replica.scrub()?;
+        assert!(look(&replica.disk)?.holes.is_empty() && replica.log.cleaned_damage().is_empty());
+        let mut left = rows.clone();
+        left.retain(|row| !found.holes.iter().any(|hole| hole.damage.offsets.contains(&row.offset())));
+        assert_eq!(replica.rows()?, left);
+        replica.decide_all(Offset(1));
+        assert_eq!(replica.clean(OPTIONS)?, 1);
+        Ok(())
+    })
+}
