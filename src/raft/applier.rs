@@ -186,7 +186,8 @@ impl Applier {
     fn apply_one(&mut self, id: LogId, payload: EntryPayload<Command, ReplicaId, ()>) -> io::Result<Applied> {
         let expected = self.last.map_or(0, |last| last.index.0 + 1);
         assert_eq!(id.index.0, expected, "entries are applied in order, each once");
-        if self.starts_segment(&payload) && self.is_worth_at_roll() {
+        // The entry at the Raft cut has its checkpoint, and may not be in the log.
+        if self.starts_segment(&payload) && self.log.state().purged != self.last && self.is_worth_at_roll() {
             self.capture();
         }
         let base_offset = self.next_offset;
@@ -424,7 +425,6 @@ impl Applier {
                     (self.machine.log_start().max(self.log.cleaned().cut_limit), self.log.state().purged);
                 self.journal.snapshot(id, limit).filter(|it| Some(it.id) >= purged).or_else(|| {
                     // The cut may lie above the limit known here: after a start, or if the snapshot was received.
-
                     self.journal.group(id).checkpoints.into_iter().find(|it| Some(it.id) == purged)
                 })
             }
