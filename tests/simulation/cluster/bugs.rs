@@ -9,7 +9,7 @@ use ottla::flaws::Flaw;
 use super::schedule::{
     FOLLOWER_1, FOLLOWER_2, FORMER_LEADER, Fault, LEADER, LinkFault, OTHER, Step, after_rest, between,
 };
-use super::{Plan, run};
+use super::{Plan, compaction, run};
 
 /// Each bug must be caught within this many seeds.
 const SEEDS_MAX: u64 = 24;
@@ -245,4 +245,29 @@ fn votes_that_are_not_stored_are_caught() {
         let second = Step::new(acts, ms(5_000), ms(1_000)).casts();
         Plan::new(seed, vec![first, second])
     });
+}
+
+/// As [`caught`], in the random runs on a compacted topic.
+fn compaction_flaw_caught(flaw: Flaw) {
+    for seed in 0..SEEDS_MAX {
+        let violations = compaction::run(seed, Some(flaw));
+        if let Some(found) = violations.iter().find(|violation| violation.starts_with("compaction-loss")) {
+            compaction::check(seed);
+            return println!("{flaw:?}: caught with {} seeds, {} violations: {found}", seed + 1, violations.len());
+        }
+        println!("{flaw:?}: seed {seed}: not caught; {:?}", violations.first());
+    }
+    panic!("{flaw:?} is not caught in {SEEDS_MAX} seeds");
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn a_snapshot_without_cleaned_segments_is_caught() {
+    compaction_flaw_caught(Flaw::SnapshotWithoutCleaned);
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn telling_of_aborts_in_cleaned_segments_is_caught() {
+    compaction_flaw_caught(Flaw::AbortsToldOfCleaned);
 }

@@ -6,6 +6,7 @@
 
 mod bugs;
 pub mod clients;
+mod compaction;
 mod evidence;
 mod fault_injector;
 mod groups;

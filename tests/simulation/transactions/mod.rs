@@ -4,12 +4,12 @@
 //! ones. The readers and the checks are the same in all runs, and know only what clients sent and were told.
 
 mod bugs;
-mod connections;
-mod context;
+pub mod connections;
+pub mod context;
 mod history;
 mod producer;
 mod random;
-mod readers;
+pub mod readers;
 
 use std::time::Duration;
 

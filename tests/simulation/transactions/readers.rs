@@ -10,7 +10,7 @@ use ottla::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData
 use ottla::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla::protocol::messages::offset_fetch::OffsetFetchRequestTopic;
 use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest, OffsetFetchRequest};
-use ottla::protocol::record::read_records;
+use ottla::protocol::record::{Record, read_records};
 use tokio::time::Instant;
 
 use super::connections::{Connections, Target};
@@ -20,7 +20,7 @@ use super::producer::TIMEOUT;
 use crate::cluster::clients::pause;
 
 const READ_UNCOMMITTED: i8 = 0;
-const READ_COMMITTED: i8 = 1;
+pub const READ_COMMITTED: i8 = 1;
 /// The key of a marker that aborts: its version and its type.
 const ABORT: [u8; 4] = [0; 4];
 /// How much longer than its timeout a transaction may stay open: brokers need that to find a connection dead.
@@ -122,10 +122,10 @@ impl Reader {
 }
 
 /// Reads a reply as Kafka's consumers do: a producer's records are dropped from the first offset of an aborted
-/// transaction up to its next marker that aborts.
-fn entries(data: &PartitionData) -> Vec<(i64, Entry)> {
+/// transaction up to its next marker that aborts. Returns each record, and whether an application gets it.
+pub fn records(data: &PartitionData) -> Vec<(BatchHeader, Record, bool)> {
     let mut ahead: Vec<_> = data.aborted_transactions.iter().flatten().collect();
-    let (mut aborting, mut entries) = (BTreeSet::new(), Vec::new());
+    let (mut aborting, mut records) = (BTreeSet::new(), Vec::new());
     let mut rest = data.records.clone().map(|records| records.into_bytes()).unwrap_or_default();
     while let Some(header) = BatchHeader::parse(&rest).ok().filter(|header| header.size_bytes() <= rest.len()) {
         let (batch, producer) = (rest.split_to(header.size_bytes()), header.producer_id);
@@ -133,19 +133,25 @@ fn entries(data: &PartitionData) -> Vec<(i64, Entry)> {
         aborting.extend(ahead.extract_if(.., |it| it.first_offset <= header.last_offset()).map(|it| it.producer_id));
         for record in read_records(&batch, 1 << 20).expect("a served batch can be read") {
             let record = record.expect("a served record can be read");
-            let entry = if header.is_control() {
-                if record.key.is_some_and(|key| key[..] == ABORT) {
-                    aborting.remove(&producer);
-                }
-                Entry::Marker { producer }
-            } else {
-                let value = record.value.as_ref().and_then(value).expect("phantom: a value that no producer writes");
-                Entry::Record { producer, value, is_visible: !aborting.contains(&producer) }
-            };
-            entries.push((record.offset, entry));
+            if header.is_control() && record.key.as_deref() == Some(&ABORT) {
+                aborting.remove(&producer);
+            }
+            records.push((header, record, !header.is_control() && !aborting.contains(&producer)));
         }
     }
-    entries
+    records
+}
+
+fn entries(data: &PartitionData) -> Vec<(i64, Entry)> {
+    let entry = |(header, record, is_visible): (BatchHeader, Record, bool)| {
+        let producer = header.producer_id;
+        if header.is_control() {
+            return (record.offset, Entry::Marker { producer });
+        }
+        let value = record.value.as_ref().and_then(value).expect("phantom: a value that no producer writes");
+        (record.offset, Entry::Record { producer, value, is_visible })
+    };
+    records(data).into_iter().map(entry).collect()
 }
 
 fn value(bytes: &Bytes) -> Option<Value> {
