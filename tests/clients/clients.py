@@ -8,22 +8,26 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
+import cleaned
 import connect_worker
 import kafka_groups
 import kafka_tools
 import kafka_transactions
 import kcat_client
 import scenarios
+from confluent_client import Confluent
 from groups import CONSUMER, Program, Way
 from harness import programs
 from harness.table import Result, parse
-from remote import Remote
+from kafka_python_client import KafkaPython
+from remote import ANSWER_SECONDS, Remote
 from transactions import Setup
 
-HERE = Path(__file__).resolve().parent
 CLIENT_SECONDS = 300.0
 
 
@@ -38,6 +42,8 @@ class Client:
     ways: tuple[Way, ...] = ()
     command: Callable[[], list[str]] | None = None
     """Its program, without arguments."""
+    reader: Callable[[str], AbstractContextManager[cleaned.Read]] | None = None
+    """How it reads cleaned topics, on a broker."""
     transactions: tuple[Setup, ...] = ()
 
     def transacting(self, *setups: Setup) -> Client:
@@ -77,16 +83,18 @@ def members(command: Callable[[], list[str]], quits_on: signal.Signals | None = 
     return program
 
 
-def python_client(package: str, script: str, ways: tuple[Way, ...], quits_on: signal.Signals | None = None) -> Client:
+def python_client(package: str, kind: type[scenarios.Client], ways: tuple[Way, ...]) -> Client:
     def command() -> list[str]:
-        return [programs.python(), str(HERE / script)]
+        return list(kind.program)
 
     def install() -> str:
         ask = f"import importlib.metadata; print(importlib.metadata.version({package!r}))"
         return subprocess.run([programs.python(), "-c", ask], capture_output=True, text=True, check=True).stdout.strip()
 
-    member = members(command, quits_on)
-    return Client(package, install, lambda bootstrap: output_results(*command(), bootstrap), member, ways, command)
+    def run(bootstrap: str) -> Iterator[Result]:
+        return output_results(*command(), bootstrap)
+
+    return Client(package, install, run, members(command, kind.quits_on), ways, command, partial(cleaned.reader, kind))
 
 
 def java_client(name: str, version: str, ways: tuple[Way, ...]) -> Client:
@@ -98,8 +106,15 @@ def java_client(name: str, version: str, ways: tuple[Way, ...]) -> Client:
         jars = programs.java_client(version).split(":")
         return next(Path(jar).stem.removeprefix("kafka-clients-") for jar in jars if "/kafka-clients-" in jar)
 
+    def to_end(bootstrap: str, topic: str, start: int, _count: int) -> list[str]:
+        line = [*command(), "read", bootstrap, topic, str(start)]
+        return subprocess.check_output(line, text=True, timeout=ANSWER_SECONDS).splitlines()
+
+    def reader(bootstrap: str) -> AbstractContextManager[cleaned.Read]:
+        return nullcontext(partial(to_end, bootstrap))
+
     member = members(command)
-    return Client(name, install, lambda bootstrap: output_results(*command(), bootstrap), member, ways, command)
+    return Client(name, install, lambda bootstrap: output_results(*command(), bootstrap), member, ways, command, reader)
 
 
 def remote_client(
@@ -115,14 +130,14 @@ def remote_client(
         asked = subprocess.run([*command(), "version"], capture_output=True, text=True, check=True)
         return asked.stdout.strip()
 
-    def run(bootstrap: str) -> Iterator[Result]:
-        remote = Remote(bootstrap, command(), ways[0].assignor, sends_nothing, lacks)
-        try:
-            yield from scenarios.results(remote, name)
-        finally:
-            remote.close()
+    def connect(bootstrap: str) -> Remote:
+        return Remote(bootstrap, command(), ways[0].assignor, sends_nothing, lacks)
 
-    return Client(name, install, run, members(command), ways, command)
+    def run(bootstrap: str) -> Iterator[Result]:
+        with closing(connect(bootstrap)) as remote:
+            yield from scenarios.results(remote, name)
+
+    return Client(name, install, run, members(command), ways, command, partial(cleaned.reader, connect))
 
 
 def install_tools() -> str:
@@ -159,10 +174,11 @@ CLIENTS = (
         kcat_client.results,
         lambda bootstrap: Program(kcat_client.member(bootstrap), signal.SIGTERM, commits_each=False),
         KCAT_WAYS,
+        reader=lambda bootstrap: nullcontext(partial(kcat_client.to_end, bootstrap)),
     ),
-    python_client("confluent-kafka", "confluent_client.py", (RANGE, COOPERATIVE, CONSUMER)).transacting(V1),
+    python_client("confluent-kafka", Confluent, (RANGE, COOPERATIVE, CONSUMER)).transacting(V1),
     remote_client("librdkafka", lambda: [programs.librdkafka_old()], LIBRDKAFKA_WAYS, lacks=("delete records",)),
-    python_client("kafka-python", "kafka_python_client.py", (RANGE, COOPERATIVE), signal.SIGTERM),
+    python_client("kafka-python", KafkaPython, (RANGE, COOPERATIVE)),
     java_client("java", "4.3.1", (RANGE, COOPERATIVE, CONSUMER)).transacting(V2, ONLY_V1_OFFERED),
     java_client("java-3.9", "3.9.2", (RANGE, COOPERATIVE)).transacting(V1),
     remote_client("franz-go", lambda: [str(programs.go_clients() / "franz")], FRANZ_WAYS).transacting(V2),

@@ -79,7 +79,7 @@ class Confluent(scenarios.Client):
         options = {"group.id": "by-assignment", "enable.auto.commit": False, "check.crcs": True}
         return Consumer({"bootstrap.servers": self.bootstrap, "enable.partition.eof": True, **options})
 
-    def read(self, topic: str, partition: int, start: int, count: int) -> list[Sent]:
+    def records(self, topic: str, partition: int, start: int, count: int) -> list[tuple[int, Sent]]:
         consumer, got = self.consumer(), []
         consumer.assign([TopicPartition(topic, partition, start)])
         while len(got) < count:
@@ -88,10 +88,10 @@ class Confluent(scenarios.Client):
                 raise TimeoutError(f"{len(got)} of {count} records")
             if message.error():
                 raise KafkaException(message.error())
-            expect("offset", message.offset(), start + len(got))
             kind, timestamp = message.timestamp()
             expect("kind of timestamp", kind, TIMESTAMP_CREATE_TIME)
-            got.append(Sent(message.key(), message.value(), tuple(message.headers() or ()), timestamp))
+            record = Sent(message.key(), message.value(), tuple(message.headers() or ()), timestamp)
+            got.append((message.offset(), record))
         consumer.close()
         return got
 

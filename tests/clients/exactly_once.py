@@ -90,12 +90,12 @@ def streams(pipeline: Pipeline, rounds: int) -> str:
 
 
 class Workers:
-    """Two distributed workers of Connect, each named by its address."""
+    """Distributed workers of Connect, each named by its address."""
 
-    def __init__(self, pipeline: Pipeline) -> None:
+    def __init__(self, pipeline: Pipeline, count: int = 2) -> None:
         self.pipeline = pipeline
-        self.start()
-        self.start()
+        for _ in range(count):
+            self.start()
 
     def start(self) -> None:
         name = f"127.0.0.1:{free_port()}"
@@ -103,10 +103,10 @@ class Workers:
         file = properties(self.pipeline.home / f"{name}.properties", **WORKER, **DISTRIBUTED, **SESSION, **own)
         self.pipeline.start(name, "org.apache.kafka.connect.cli.ConnectDistributed", file)
 
-    def ask(self, path: str, put: dict[str, str] | None = None, worker: str = "") -> dict:
+    def ask(self, path: str, put: dict[str, str] | None = None, worker: str = "", method: str = "GET") -> dict:
         """A worker's answer; empty for an error, which it gives while it starts or rebalances."""
         url = f"http://{worker or next(iter(self.pipeline.jvms))}/{path}"
-        body, method = (json.dumps(put).encode(), "PUT") if put else (None, "GET")
+        body, method = (json.dumps(put).encode(), "PUT") if put else (None, method)
         request = urllib.request.Request(url, body, {"Content-Type": "application/json"}, method=method)
         try:
             with urllib.request.urlopen(request, timeout=30) as answer:

@@ -38,6 +38,10 @@ class KafkaPython(scenarios.Client):
         self.admin = KafkaAdminClient(bootstrap_servers=bootstrap)
         self.consumer = KafkaConsumer(bootstrap_servers=bootstrap, group_id=None, check_crcs=True)
 
+    def close(self) -> None:
+        self.consumer.close()
+        self.admin.close()
+
     def create_topic(self, topic: str, partitions: int) -> None:
         self.admin.create_topics([NewTopic(topic, partitions, -1)])
 
@@ -58,7 +62,7 @@ class KafkaPython(scenarios.Client):
         producer.close()
         return offsets
 
-    def read(self, topic: str, partition: int, start: int, count: int) -> list[Sent]:
+    def records(self, topic: str, partition: int, start: int, count: int) -> list[tuple[int, Sent]]:
         consumer, place, got = self.consumer, TopicPartition(topic, partition), []
         consumer.assign([place])
         consumer.seek(place, start)
@@ -67,9 +71,8 @@ class KafkaPython(scenarios.Client):
             if not polled:
                 raise TimeoutError(f"{len(got)} of {count} records")
             for record in polled[place]:
-                expect("offset", record.offset, start + len(got))
                 expect("kind of timestamp", record.timestamp_type, CREATE_TIME)
-                got.append(Sent(record.key, record.value, tuple(record.headers), record.timestamp))
+                got.append((record.offset, Sent(record.key, record.value, tuple(record.headers), record.timestamp)))
         return got[:count]
 
     def offset_for_time(self, topic: str, partition: int, timestamp: int) -> int | None:

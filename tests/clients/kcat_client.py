@@ -56,6 +56,12 @@ def round_trip(bootstrap: str, topic: str, codec: str) -> dict[str, str]:
     return {topic: codec}
 
 
+def to_end(bootstrap: str, topic: str, start: int, _count: int) -> list[str]:
+    """The first partition, in the lines of `cleaned.py`."""
+    where = ["-t", topic, "-p", "0", "-o", str(start), "-X", "check.crcs=true"]
+    return kcat(bootstrap, "-C", *where, "-e", "-Z", "-f", "%o %T %k %s %h\\n").splitlines()
+
+
 def idempotent(bootstrap: str, topic: str) -> None:
     options = ["-X", "enable.idempotence=true", "-X", "acks=all", "-X", "batch.num.messages=50"]
     kcat(bootstrap, "-P", "-t", topic, "-p", "0", "-K", "\t", "-Z", *options, text=LINES)

@@ -124,15 +124,15 @@ class Pipeline:
             self.jvms[name].kill()
             self.jvms.pop(name).wait()
 
-    def until(self, what: str, holds: Callable[[], object]) -> None:
+    def until(self, what: str, holds: Callable[[], object], seconds: float = WAIT_SECONDS) -> None:
         """Read the output until something holds. No JVM may end meanwhile."""
-        deadline = time.monotonic() + WAIT_SECONDS
+        deadline = time.monotonic() + seconds
         while not holds():
             self.output.poll()
             for name, jvm in self.jvms.items():
                 expect(f"the exit code of {name}", jvm.poll(), None)
             if time.monotonic() > deadline:
-                raise TimeoutError(f"not after {WAIT_SECONDS:.0f} s: {what}; {len(self.output.values)} records out")
+                raise TimeoutError(f"not after {seconds:.0f} s: {what}; {len(self.output.values)} records out")
         print(f"{time.monotonic() - self.began:6.1f} s, {len(self.output.values):7} records out: {what}", flush=True)
 
     def ends(self) -> list[int]:

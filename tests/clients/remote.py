@@ -34,6 +34,11 @@ def decoded(text: str | None) -> bytes | None:
     return None if text is None else b64decode(text)
 
 
+def received(record: dict[str, Any]) -> Sent:
+    headers = tuple((header["key"], decoded(header["value"])) for header in record["headers"] or ())
+    return Sent(decoded(record["key"]), decoded(record["value"]), headers, record["timestamp"])
+
+
 class Remote(scenarios.Client):
     """`lacks` names the calls that the client does not have."""
 
@@ -93,18 +98,9 @@ class Remote(scenarios.Client):
         ]
         return self.ask("produce", topic=topic, records=sent, codec=codec, idempotent=idempotent)
 
-    def read(self, topic: str, partition: int, start: int, count: int) -> list[Sent]:
+    def records(self, topic: str, partition: int, start: int, count: int) -> list[tuple[int, Sent]]:
         got = self.ask("read", topic=topic, partition=partition, start=start, count=count)
-        expect("offsets", [record["offset"] for record in got], list(range(start, start + count)))
-        return [
-            Sent(
-                decoded(record["key"]),
-                decoded(record["value"]),
-                tuple((header["key"], decoded(header["value"])) for header in record["headers"] or ()),
-                record["timestamp"],
-            )
-            for record in got
-        ]
+        return [(record["offset"], received(record)) for record in got]
 
     def offset_for_time(self, topic: str, partition: int, timestamp: int) -> int | None:
         found = self.ask("time", topic=topic, partition=partition, timestamp=timestamp)

@@ -52,6 +52,9 @@ class Client(ABC):
     def __init__(self, bootstrap: str) -> None:
         self.bootstrap = bootstrap
 
+    def close(self) -> None:
+        """End what would outlive this object."""
+
     @abstractmethod
     def create_topic(self, topic: str, partitions: int) -> None: ...
 
@@ -60,8 +63,14 @@ class Client(ABC):
         """Send (partition, record) pairs with acks=all; the acknowledged offsets, in order."""
 
     @abstractmethod
+    def records(self, topic: str, partition: int, start: int, count: int) -> list[tuple[int, Sent]]:
+        """Exactly `count` records from an offset on, each with its offset."""
+
     def read(self, topic: str, partition: int, start: int, count: int) -> list[Sent]:
-        """Exactly `count` records from an offset on."""
+        """The same, where offsets have no gaps."""
+        got = self.records(topic, partition, start, count)
+        expect("offsets", [offset for offset, _ in got], list(range(start, start + count)))
+        return [record for _, record in got]
 
     @abstractmethod
     def offset_for_time(self, topic: str, partition: int, timestamp: int) -> int | None:

@@ -15,15 +15,17 @@ from .forming import TOPIC, all_there, say, write
 from .records import Settings
 
 PATIENCE = 60.0
+NEWEST = 3
+"""The highest level that this version knows."""
 MOVED, RESERVED = "moved", "__transaction_state"
 NAME_TAKEN = "delete that topic first"
 NOTHING = "there is nothing to raise"
 OLDER = "which knows levels up to 1: replace it first"
 AWAY = "does not answer"
-READY = "Every broker is ready for level 2"
-RAISED = "The cluster has level 2."
-TOO_NEW = "has format 2; this binary knows formats up to 1"
-NOT_TAKEN_IN = "the cluster has level 2"
+READY = f"Every broker is ready for level {NEWEST}"
+RAISED = f"The cluster has level {NEWEST}."
+TOO_NEW = f"has format {NEWEST}; this binary knows formats up to 1"
+NOT_TAKEN_IN = f"the cluster has level {NEWEST}"
 IN_USE = 1000
 """Added to the level in a directory's format number while its broker runs, and after a crash."""
 CRASHED = f"has format {IN_USE + 1}; this binary knows formats up to 1"
@@ -127,7 +129,7 @@ def founded(home: Path, port: int, third: Path | None) -> None:
     cluster.brokers[3].binary = third
     try:
         cluster.start()
-        has_formats(cluster, 1 if third else 2, "in a new cluster")
+        has_formats(cluster, 1 if third else NEWEST, "in a new cluster")
         has_no_transactions(cluster.brokers[1]) if third else has_transactions(cluster)
         say(f"founded {'with' if third else 'without'} a released seed")
     finally:
@@ -157,7 +159,7 @@ def raise_level(cluster: Cluster) -> None:
         has_no_transactions(broker)
     has_formats(cluster, 1, "before the level is raised")
     upgrade(first, this, 0, RAISED, "--apply")
-    has_formats(cluster, 2, "after the level is raised")
+    has_formats(cluster, NEWEST, "after the level is raised")
     has_transactions(cluster)
     for broker in cluster.brokers.values():
         upgrade(broker, this, 0, NOTHING)
@@ -186,13 +188,13 @@ def superseded(home: Path, port: int, newer: Path) -> None:
     first.binary = second.binary = newer
     try:
         cluster.start()
-        upgrade(first, newer, 1, "which knows levels up to 2", "--apply")
+        upgrade(first, newer, 1, f"which knows levels up to {NEWEST}", "--apply")
         replace(third, newer)
-        upgrade(first, newer, 0, "The cluster has level 3.", "--apply")
+        upgrade(first, newer, 0, f"The cluster has level {NEWEST + 1}.", "--apply")
         third.stop()
-        refused(third, None, "has format 3; this binary knows formats up to 2")
+        refused(third, None, f"has format {NEWEST + 1}; this binary knows formats up to {NEWEST}")
         cluster.brokers[4] = cluster.make(4)
-        refused(cluster.brokers[4], None, "the cluster has level 3")
+        refused(cluster.brokers[4], None, f"the cluster has level {NEWEST + 1}")
     finally:
         cluster.remove()
 

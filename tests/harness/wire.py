@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from .table import eventually
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_FETCH, DESCRIBE_GROUPS = 0, 1, 2, 3, 9, 15
-CREATE_TOPICS, INCREMENTAL_ALTER_CONFIGS, CONSUMER_GROUP_DESCRIBE = 19, 44, 69
+CREATE_TOPICS, DESCRIBE_CONFIGS, INCREMENTAL_ALTER_CONFIGS, CONSUMER_GROUP_DESCRIBE = 19, 32, 44, 69
 OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, UNKNOWN_TOPIC, TOPIC_EXISTS, KAFKA_STORAGE_ERROR = 1, 2, 3, 36, 56
 LEADERLESS = (3, 5, 6)
 """Codes of a broker that has just started: unknown partition, leader not available, not the leader."""
@@ -235,6 +235,19 @@ class Wire:
         eventually("partitions with a leader", lambda: self.partitions(topic), partitions)
         for partition in range(partitions):
             self.offset(topic, partition, LATEST)
+
+    def topic_config(self, topic: str, key: str) -> str | None:
+        """The first value that the broker gives for a key."""
+        body = struct.pack(">ib", 1, RESOURCE_TOPIC) + string(topic) + struct.pack(">i", 1) + string(key) + b"\0"
+        answer = self.request(DESCRIBE_CONFIGS, 1, body)
+        answer.take("iih")
+        answer.string()
+        answer.number("b")
+        answer.string()
+        if not answer.number("i"):
+            return None
+        answer.string()
+        return answer.string()
 
     def set_topic_config(self, topic: str, key: str, value: str) -> int:
         entry = string(key) + struct.pack(">b", SET) + string(value)

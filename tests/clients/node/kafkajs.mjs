@@ -12,8 +12,23 @@ const named = (codec, compress, decompress) => {
     decompress: async buffer => decompress(buffer)
   })
 }
+const SNAPPY_MAGIC = Buffer.from('\x82SNAPPY\0', 'latin1')
+const SNAPPY_HEADER_BYTES = 16
+
+/** Snappy is raw, or in the Java client's blocks, which a cleaner writes too. */
+function unsnappy(data) {
+  if (!data.subarray(0, SNAPPY_MAGIC.length).equals(SNAPPY_MAGIC)) return snappyDecompress(data)
+  const blocks = []
+  for (let at = SNAPPY_HEADER_BYTES; at < data.length; ) {
+    const end = at + 4 + data.readUInt32BE(at)
+    blocks.push(snappyDecompress(data.subarray(at + 4, end)))
+    at = end
+  }
+  return Buffer.concat(blocks)
+}
+
 // kafkajs brings gzip only.
-named(CompressionTypes.Snappy, snappyCompress, snappyDecompress)
+named(CompressionTypes.Snappy, snappyCompress, unsnappy)
 named(CompressionTypes.LZ4, lz4Compress, lz4Decompress)
 named(CompressionTypes.ZSTD, zstdCompressSync, zstdDecompressSync)
 process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1'
@@ -31,20 +46,19 @@ class Reader {
     await reader.consumer.connect()
     await reader.consumer.subscribe({ topic, fromBeginning: true })
     const joined = new Promise(resolve => reader.consumer.on(reader.consumer.events.GROUP_JOIN, resolve))
-    await reader.consumer.run({ autoCommit: false, eachBatch: async payload => reader.take(payload.batch) })
+    await reader.consumer.run({ autoCommit: false, eachBatch: async payload => reader.take(payload) })
     await joined
     return reader
   }
 
-  take({ partition, messages }) {
+  take({ batch: { partition, messages }, isStale }) {
     const wanted = this.#wanted.get(partition)
-    for (const message of messages) {
-      if (wanted && Number(message.offset) === wanted.start + wanted.got.length) wanted.got.push(message)
-    }
+    // A batch that was fetched before the seek is stale.
+    if (wanted && !isStale()) wanted.got.push(...messages)
   }
 
   async read(partition, start, count) {
-    const wanted = { start, got: [] }
+    const wanted = { got: [] }
     this.#wanted.set(partition, wanted)
     this.consumer.seek({ topic: this.topic, partition, offset: String(start) })
     await until(() => wanted.got.length >= count, () => `${wanted.got.length} of ${count} records`)

@@ -7,7 +7,7 @@ import org.apache.kafka.clients.admin.Admin;
 /**
  * Apache Kafka's Java client against one broker, whose address is the argument: every scenario prints a result line.
  * With the arguments that `groups.py` names it is a member of a group instead, and with those of `actors.py` it
- * runs transactions.
+ * runs transactions. With `read BOOTSTRAP TOPIC OFFSET` it prints records.
  */
 public final class ClientTest {
     interface Body {
@@ -22,6 +22,8 @@ public final class ClientTest {
             Member.run(arguments[1], arguments[2], arguments[3], arguments[4], arguments[5]);
         } else if (arguments[0].equals("transactions")) {
             Actor.serve(arguments[1]);
+        } else if (arguments[0].equals("read")) {
+            ToEnd.print(arguments[1], arguments[2], Long.parseLong(arguments[3]));
         } else {
             scenarios(arguments[0]);
         }
