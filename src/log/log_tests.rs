@@ -572,3 +572,14 @@ impl Kit {
         self.checkpoint_at(0, 0, false);
     }
 }
+
+#[test]
+fn cold_bytes_that_another_reader_has_loaded_are_checked_too() {
+    let (kit, stored) = mixed(1 << 20);
+    kit.flush();
+    let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
+    kit.disk.set_cold(&path).expect("there");
+    kit.disk.flip_bit(&path, 61 + stored[0].len() as u64 + 100, 1).expect("there");
+    kit.log.read_copy(Offset(5), 1, Offset(14)).expect("it is whole");
+    assert!(matches!(kit.read(2, 1 << 20, 14), Err(ReadError::Corrupt(_))));
+}

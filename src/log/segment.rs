@@ -4,6 +4,7 @@
 //! - Bytes before `end` never change while the segment is in a log's list, except damaged ones that are mended.
 //! - The state's lock is held for moments only, never while reading or writing the file.
 
+mod check;
 pub(super) mod checked_chunks;
 pub(super) mod entry_reader;
 pub(super) mod resync;
@@ -20,12 +21,10 @@ use super::entry::{Fault, Point, RAFT_MAGIC, StampedEntry};
 use super::error::Damage;
 use super::index::{Index, NO_TIMESTAMP};
 use super::name::{ABORTED, INDEX, LOG, SegmentName};
-use crate::ids::{Offset, RaftIndex, Term, Timestamp};
+use crate::ids::{Offset, RaftIndex, Timestamp};
 use crate::protocol::batch::BatchHeader;
 use crate::sync::{Mutex, MutexGuard, order};
-use checked_chunks::{CHUNK_BYTES, CheckedChunks, chunks};
-use entry_reader::EntryReader;
-use resync::resync;
+use checked_chunks::{CheckedChunks, chunks};
 
 /// How many entries are read to find a segment's first batch, before the index is loaded instead.
 const ENTRIES_BEFORE_FIRST_BATCH: usize = 64;
@@ -176,7 +175,7 @@ impl Segment {
         let from_file = from_file.filter(|(_, end)| end.pos <= upto.pos);
         let (mut index, mut at) = from_file.unwrap_or_else(|| (Index::new(start), start));
         let mut found = Vec::new();
-        let mut walker = EntryReader::headers(self.file.as_ref(), upto.pos);
+        let mut walker = self.headers(upto.pos);
         while at.pos < upto.pos {
             let known = self.lock().bad_at(at.pos);
             if let Some(bad) = known {
@@ -225,7 +224,7 @@ impl Segment {
         if let Some(known) = known {
             return Ok(known);
         }
-        let mut walker = EntryReader::headers(self.file.as_ref(), end.pos);
+        let mut walker = self.headers(end.pos);
         let mut at = Point::start_of(self.name);
         for _ in 0..ENTRIES_BEFORE_FIRST_BATCH {
             if at.pos >= end.pos {
@@ -266,7 +265,7 @@ impl Segment {
         if let Some(known) = known {
             return Ok(known);
         }
-        let mut walker = EntryReader::headers(self.file.as_ref(), end.pos);
+        let mut walker = self.headers(end.pos);
         let mut at = Point::start_of(self.name);
         let mut found = false;
         while at.pos < end.pos && !found {
@@ -342,98 +341,6 @@ impl Segment {
             }
         }
         Ok(())
-    }
-
-    /// Reads `from..to` from the device and checks each entry in it, so that it can be served. Returns new damage.
-    /// Blocks. The index must be loaded. `term_at` asks the log's epoch table.
-    pub(super) fn check(
-        &self,
-        from: u64,
-        to: u64,
-        term_at: &dyn Fn(RaftIndex) -> Option<Term>,
-    ) -> io::Result<Vec<Damage>> {
-        let range = chunks(from, to);
-        let (first_byte, last_byte) = (range.start * CHUNK_BYTES, range.end * CHUNK_BYTES);
-        let (mut at, end, mended) = {
-            let state = self.lock();
-            let Some(at) = state.index.as_ref().and_then(|index| index.seek_pos(first_byte)) else {
-                return Ok(Vec::new());
-            };
-            (at, state.end, state.mended)
-        };
-        let mut found = Vec::new();
-        let mut walker = EntryReader::entries(self.file.as_ref(), end.pos);
-        while at.pos < end.pos.min(last_byte) {
-            let known = self.lock().bad_at(at.pos);
-            if let Some(bad) = known {
-                at = bad.to;
-                continue;
-            }
-            let entry = match walker.header(at)? {
-                Ok((_, next)) if next.pos <= first_byte => Ok(next),
-                Ok((header, _)) if term_at(at.index).is_some_and(|term| term.0 != epoch(header.leader_epoch)) => {
-                    Err((Fault::Epoch(header.leader_epoch), None))
-                }
-                Ok((_, next)) => match walker.entry(at)? {
-                    Ok(_) => Ok(next),
-                    Err(fault) => Err((fault, Some(next))),
-                },
-                Err(fault) => Err((fault, None)),
-            };
-            at = match entry {
-                Ok(next) => next,
-                Err((fault, next)) => {
-                    let mut state = self.lock();
-                    let to = next.or_else(|| state.index.as_ref()?.after(at.pos)).unwrap_or(state.end);
-                    let bad = DamagedRange { from: at, to, fault };
-                    if state.mended == mended && state.add_bad(bad) {
-                        found.push(self.damage(bad));
-                    }
-                    to
-                }
-            };
-        }
-        let mut state = self.lock();
-        if state.mended != mended {
-            return Ok(found);
-        }
-        // The last entry was checked to its end, which may lie behind the range.
-        (range.start..range.end.max(at.pos / CHUNK_BYTES)).for_each(|chunk| state.checked.set(chunk, true));
-        Ok(found)
-    }
-
-    /// Where damage at a point ends: after this entry, if its header still fits and the next entry follows, otherwise
-    /// at the first point from which whole entries lead to `known`. No entry there has a term below `floor`. Blocks.
-    pub(super) fn damage_end(&self, at: Point, fault: Fault, known: Point, floor: Term) -> io::Result<Point> {
-        if known.pos <= at.pos || known.index <= at.index {
-            return Ok(known);
-        }
-        let mut walker = EntryReader::headers(self.file.as_ref(), known.pos);
-        if matches!(fault, Fault::Crc | Fault::Epoch(_))
-            && let Ok((_, next)) = walker.header(at)?
-            && (next == known || walker.header(next)?.is_ok())
-        {
-            return Ok(next);
-        }
-        resync(self.file.as_ref(), at, known, floor)
-    }
-
-    /// Returns up to where `from..to` is checked and in memory, so that it can be served at once.
-    pub(super) fn trusted_until(&self, from: u64, to: u64) -> io::Result<u64> {
-        let mut until = from;
-        for chunk in chunks(from, to) {
-            let (first, last) = (from.max(chunk * CHUNK_BYTES), to.min((chunk + 1) * CHUNK_BYTES));
-            if !self.lock().checked.is_set(chunk) {
-                return Ok(until);
-            }
-            if !self.file.resident(first, last - first)? {
-                // It will come from the device again, and must be checked again.
-                self.lock().checked.set(chunk, false);
-                return Ok(until);
-            }
-            until = last;
-        }
-        Ok(to)
     }
 }
 
@@ -569,11 +476,6 @@ impl State {
 /// Whether an entry is a batch without a timestamp.
 fn is_untimed(header: &BatchHeader) -> bool {
     header.magic != RAFT_MAGIC && header.max_timestamp <= NO_TIMESTAMP.0
-}
-
-/// A leader epoch as a term. A negative one becomes a term that no entry has.
-fn epoch(epoch: i32) -> u64 {
-    u64::try_from(epoch).unwrap_or(u64::MAX)
 }
 
 /// The path of a segment's file.

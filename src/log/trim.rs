@@ -19,7 +19,6 @@ use super::error::LogError;
 use super::name::SegmentName;
 use super::partition_log::Log;
 use super::segment::Segment;
-use super::segment::entry_reader::EntryReader;
 use crate::ids::{LogId, Offset, RaftIndex};
 use crate::sync::Mutex;
 
@@ -233,7 +232,7 @@ impl Log {
     /// The point before the entry with an index, which the segment holds.
     fn find_index(&self, segment: &Arc<Segment>, index: RaftIndex) -> Result<Point, LogError> {
         let (mut at, end) = self.seek_index(segment, index)?;
-        let mut walker = EntryReader::headers(segment.file.as_ref(), end.pos);
+        let mut walker = segment.headers(end.pos);
         while at.index < index && at.pos < end.pos {
             let known = segment.lock().bad_at(at.pos);
             at = match known {

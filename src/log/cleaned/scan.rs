@@ -31,7 +31,7 @@ impl Log {
             return Ok(Scanned { next: range.end, bytes: 0, ends_segment: true });
         };
         let (start, end) = (self.find_offset(&segment, range.start)?, segment.lock().end);
-        let (mut at, mut reader) = (start, EntryReader::in_steps(segment.file.as_ref(), end.pos));
+        let (mut at, mut reader) = (start, EntryReader::in_steps(segment.file.as_ref(), end.pos).watched(&*segment));
         while at.offset < range.end.min(end.offset) && at.pos - start.pos < max_bytes {
             if at.pos >= end.pos {
                 self.note_missing(&segment, at, end);

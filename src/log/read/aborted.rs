@@ -14,7 +14,6 @@ use crate::log::error::ReadError;
 use crate::log::name::ABORTED;
 use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
-use crate::log::segment::entry_reader::EntryReader;
 use crate::protocol::marker::Marker;
 
 /// Bytes of a segment that are indexed in one step.
@@ -102,7 +101,7 @@ impl Log {
         part: Range<Point>,
         high_watermark: Offset,
     ) -> Result<(Vec<TransactionalBatch>, Point), ReadError> {
-        let mut reader = EntryReader::entries(segment.file.as_ref(), part.end.pos);
+        let mut reader = segment.entries(part.end.pos);
         let (mut batches, mut at) = (Vec::new(), part.start);
         while at.offset < high_watermark.min(part.end.offset) && at.pos - part.start.pos < STEP_BYTES {
             let entry = if at.pos < part.end.pos { reader.entry(at)? } else { Err(Fault::Missing) };

@@ -229,11 +229,7 @@ impl Log {
                 shared.segment_of_index(index).cloned().ok_or_else(|| no_such(&range, shared.first_index(), index))?
             };
             let (mut at, end) = self.seek_index(&segment, index)?;
-            let mut walker = if whole {
-                EntryReader::entries(segment.file.as_ref(), end.pos)
-            } else {
-                EntryReader::headers(segment.file.as_ref(), end.pos)
-            };
+            let mut walker = if whole { segment.entries(end.pos) } else { segment.headers(end.pos) };
             while at.pos < end.pos && at.index < range.end {
                 let wanted = (at.index >= index).then_some(whole);
                 let (header, next) = match self.met(&segment, &mut walker, at, wanted)? {

@@ -119,7 +119,7 @@ impl Log {
         for segment in self.segments_from(offset, visible_end)? {
             let mut at = self.find_offset(&segment, fetched.next_offset)?;
             let end = segment.lock().end;
-            let mut walker = EntryReader::entries(segment.file.as_ref(), end.pos);
+            let mut walker = segment.entries(end.pos);
             while at.pos < end.pos {
                 let known = segment.lock().bad_at(at.pos);
                 let bad = match known {
@@ -190,7 +190,7 @@ impl Log {
         let wanted = seek.from.pos.saturating_add(max).saturating_add(1).min(end.pos);
         let trusted = segment.trusted_until(seek.from.pos, wanted)?;
         // Walks from the index's mark to the batch, header by header, through checked bytes in memory.
-        let mut walk = Walk { segment, trusted, end, walker: EntryReader::headers(segment.file.as_ref(), end.pos) };
+        let mut walk = Walk { segment, trusted, end, walker: segment.headers(end.pos) };
         let (mut at, mut from, mut passed) = (seek.from, from, false);
         let first = loop {
             match walk.next(at)? {
@@ -228,7 +228,7 @@ impl Log {
             let seek = state.seek_offset(offset);
             (seek.map_or(Point::start_of(segment.name), |seek| seek.from), state.end)
         };
-        let mut walker = EntryReader::headers(segment.file.as_ref(), end.pos);
+        let mut walker = segment.headers(end.pos);
         while at.pos < end.pos {
             let known = segment.lock().bad_at(at.pos);
             let next = match known {

@@ -11,7 +11,6 @@ use crate::log::entry::{Point, RAFT_MAGIC};
 use crate::log::error::ReadError;
 use crate::log::index::NO_TIMESTAMP;
 use crate::log::partition_log::Log;
-use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::{DamagedRange, Segment};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::read_records;
@@ -130,7 +129,7 @@ fn find(
     mut wanted: impl FnMut(&BatchHeader) -> bool,
 ) -> io::Result<Option<(Point, Point)>> {
     let end = segment.lock().end;
-    let mut walker = EntryReader::headers(segment.file.as_ref(), end.pos);
+    let mut walker = segment.headers(end.pos);
     let mut at = from;
     while at.pos < end.pos && at.offset < visible_end {
         let known = segment.lock().bad_at(at.pos);
@@ -166,7 +165,7 @@ fn record_in(
     wanted: impl Fn(i64) -> bool,
 ) -> Result<Option<TimedOffset>, ReadError> {
     let end = segment.lock().end;
-    let mut walker = EntryReader::entries(segment.file.as_ref(), end.pos);
+    let mut walker = segment.entries(end.pos);
     let header = match walker.entry(at)? {
         Ok((header, _)) => header,
         Err(fault) => {

@@ -176,7 +176,7 @@ impl Log {
 
     /// The entry at a point, if it is whole and has the right term, and the point behind it.
     pub(super) fn read_intact(&self, segment: &Segment, at: Point, end: Point) -> io::Result<Option<(Bytes, Point)>> {
-        let mut walker = EntryReader::entries(segment.file.as_ref(), end.pos);
+        let mut walker = segment.entries(end.pos);
         let Ok((header, next)) = walker.entry(at)? else { return Ok(None) };
         let term = self.term_in(segment, at.index);
         if term.is_some_and(|term| term != term_of(&header)) {
@@ -259,7 +259,7 @@ impl Log {
             return Ok(vec![bad]);
         }
         let (mut at, mut parts) = (bad.from, Vec::new());
-        let mut walker = EntryReader::entries(segment.file.as_ref(), bad.to.pos);
+        let mut walker = segment.entries(bad.to.pos);
         while at.pos < bad.to.pos && at.index < bad.to.index {
             let term = self.shared().epochs.term_at(at.index);
             let fault = match walker.entry(at)? {
@@ -480,7 +480,7 @@ impl Log {
 
 /// Whether the entry is in its place already, byte for byte.
 fn is_same(gap: &Gap, entry: &Fetched) -> Result<bool, MendError> {
-    let mut walker = EntryReader::entries(gap.segment.file.as_ref(), entry.next.pos);
+    let mut walker = gap.segment.entries(entry.next.pos);
     let stands = walker.bytes(entry.at.pos, entry.bytes.len())?;
     if *stands == *entry.bytes {
         return Ok(true);

@@ -13,6 +13,11 @@ const SCAN_WINDOW: usize = 1 << 20;
 /// Bytes to read ahead for the scrub and the cleaner, for which no client waits.
 const DEVICE_WINDOW: usize = 256 << 10;
 
+/// Is told before bytes are read through the page cache.
+pub(in crate::log) trait ReadWatcher {
+    fn will_read(&self, from: u64, to: u64);
+}
+
 /// See the module's documentation.
 pub(in crate::log) struct EntryReader<'a> {
     file: &'a dyn DiskFile,
@@ -25,11 +30,21 @@ pub(in crate::log) struct EntryReader<'a> {
     far: bool,
     /// Whether to read from the device, not from the page cache.
     of_device: bool,
+    watcher: Option<&'a dyn ReadWatcher>,
 }
 
 impl<'a> EntryReader<'a> {
     pub(in crate::log) fn headers(file: &'a dyn DiskFile, end: u64) -> Self {
-        Self { file, end, window: HEADER_WINDOW, buf: Vec::new(), buf_pos: 0, far: false, of_device: false }
+        Self {
+            file,
+            end,
+            window: HEADER_WINDOW,
+            buf: Vec::new(),
+            buf_pos: 0,
+            far: false,
+            of_device: false,
+            watcher: None,
+        }
     }
 
     pub(in crate::log) fn entries(file: &'a dyn DiskFile, end: u64) -> Self {
@@ -44,6 +59,10 @@ impl<'a> EntryReader<'a> {
     /// Walks over whole entries as the device holds them.
     pub(in crate::log) fn of_device(file: &'a dyn DiskFile, end: u64) -> Self {
         Self { window: DEVICE_WINDOW, of_device: true, ..Self::headers(file, end) }
+    }
+
+    pub(in crate::log) fn watched(self, by: &'a dyn ReadWatcher) -> Self {
+        Self { watcher: Some(by), ..self }
     }
 
     /// The header at `point` and the point behind its entry.
@@ -88,6 +107,9 @@ impl<'a> EntryReader<'a> {
             let ahead = if self.far { len } else { len.max(self.window.min(left)) };
             self.buf.resize(ahead, 0);
             self.buf_pos = pos;
+            if let Some(watcher) = self.watcher {
+                watcher.will_read(pos, pos + ahead as u64);
+            }
             let read = match self.of_device {
                 true => self.file.read_direct(pos, &mut self.buf)?,
                 false => self.file.read_at(pos, &mut self.buf)?,
