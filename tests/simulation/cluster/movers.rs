@@ -68,7 +68,7 @@ impl ClientContext {
     }
 
     /// Returns how many replicas a partition has, as some broker's metadata says.
-    async fn replicas(&self, partition: i32, turn: &mut u64) -> usize {
+    pub(super) async fn replicas(&self, partition: i32, turn: &mut u64) -> usize {
         loop {
             if let Ok(metadata) = self.metadata(&mut self.any_broker(turn).await).await
                 && let Some(topic) = metadata.topics.first()

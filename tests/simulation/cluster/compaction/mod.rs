@@ -205,6 +205,10 @@ async fn drive(run: Run, behind: Behind) {
         if began.elapsed() > SETTLE_TIME_MAX {
             return run.history.borrow_mut().violations.push(why);
         }
+        // A reassignment that timed out may have arrived late.
+        if behind == Behind::Moves && stage.replicas(0, &mut turn).await < BROKERS {
+            stage.clone().moves(0, turn).await;
+        }
         pause().await;
     }
     others.shutdown().await;
