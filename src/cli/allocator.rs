@@ -1,7 +1,8 @@
 //! Gives the memory of partitions that rest back to the system.
 //!
 //! jemalloc returns freed pages while the process allocates, which an idle broker hardly does. Its background threads
-//! do so at any time, but with them large requests' pages go back later. So they run only after partitions began to rest.
+//! do so at any time, but with them large requests' pages go back later. So they run only after partitions have
+//! begun to rest.
 
 use std::sync::Arc;
 use std::time::Duration;

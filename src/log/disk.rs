@@ -119,7 +119,7 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// partition, one read per connection).
     fn offload(&self, lane: Lane, job: Job);
 
-    /// Closes the descriptors of files that [allow it](DiskFile::close_when_idle), and were not used since the last call.
+    /// Closes the descriptors of files that [allow it](DiskFile::close_when_idle), if unused since the last call.
     fn close_idle(&self) {}
 }
 

@@ -104,8 +104,8 @@ impl Log {
             None => CleanedSet::default(),
         };
         let (log, mut recovered) = Recovery { disk, journal, id, dir, config, clean: how.clean, group }.run(files)?;
-        // A copy was swapped in, and its snapshot was not installed. Were this log to go on without its group's majority, it
-        // would give out offsets that the copy hides.
+        // A copy was swapped in, and its snapshot was not installed. Were this log to go on without its group's
+        // majority, it would give out offsets that the copy hides.
         recovered.forgotten |= cleaned.state.end > log.state().log_end_offset;
         log.shared_mut().cleaned = cleaned;
         Ok((log, recovered))

@@ -218,6 +218,8 @@ impl Replica {
             set_flush_intervals(&self.group, &config);
             *present = config;
             self.published.touched.store(true, Ordering::Relaxed);
+            drop(present);
+            self.published.housekeeping.notify_one();
         }
     }
 

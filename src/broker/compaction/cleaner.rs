@@ -23,7 +23,8 @@ use crate::raft::blocking::{check_room_to_clean, on_disk, swap};
 use crate::replica::{Replica, log_config};
 use crate::sync::Mutex;
 
-const STEP_BYTES: u64 = 4 << 20;
+/// Less than a millisecond's work: a client's request may wait for the same core.
+const STEP_BYTES: u64 = 1 << 20;
 /// The pauses before a pass that has failed is tried again, apart from the time that it took.
 const AGAIN_AFTER: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(30);
 /// A cleaned segment spans this part of `retention.ms` at most, unless it is made from a single segment.
