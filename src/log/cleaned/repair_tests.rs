@@ -1,5 +1,6 @@
 //! Copies of cleaned segments, and their damage: found by the scrub, mended by a copy, or given up offline.
 
+use super::set::CleanedSet;
 use super::test_kit::{Dice, OPTIONS, Replica};
 use super::test_model::Outcome;
 use super::{CleanError, CleanOptions, CleanedCopy, Lent};
@@ -166,6 +167,24 @@ fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
         assert!(replica.is_done());
         replica.check_every(37)
     })
+}
+
+#[test]
+fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
+    let mut replica = Replica::cleaned(1, 30)?;
+    let lost = replica.log.journal.group(PARTITION).cleaned.ok_or("no swap is noted")?;
+    replica.write(&mut Dice(2), 30)?;
+    replica.decide_all(Offset(0));
+    replica.clean(OPTIONS)?;
+    let newest = replica.cleaned_paths();
+    let disk = replica.disk.after_power_cut();
+    for _start in 0..2 {
+        CleanedSet::open(&disk, &cleaned_directory(PARTITION), &lost)?;
+        for path in &newest {
+            assert!(disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?.len()? > 0, "{path}");
+        }
+    }
+    Ok(())
 }
 
 #[test]

@@ -11,6 +11,9 @@ use crate::log::entry::{Fault, Point};
 use crate::log::name::{INDEX, LOG, SegmentName};
 use crate::log::segment::{DamagedRange, Segment, path};
 
+/// Follows the name of a segment that was set aside.
+const UNLISTED: &str = ".unlisted";
+
 /// A log's cleaned segments at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanedState {
@@ -38,16 +41,30 @@ pub(in crate::log) struct CleanedSet {
 }
 
 impl CleanedSet {
-    /// Opens the listed segments in `dir`, and removes others: a crash has left them before or after a swap.
+    /// Opens the listed segments in `dir`, and removes others: a crash has left them before or after a swap. But no
+    /// crash takes a listed one away. If one is missing, the journal may have lost a swap, and the others may be the
+    /// only copy of their records: they are set aside.
     pub(in crate::log) fn open(disk: &dyn Disk, dir: &str, manifest: &Manifest) -> io::Result<Self> {
         disk.create_dir_all(dir)?;
         let listed: BTreeSet<SegmentName> = manifest.files.iter().map(|file| file.name).collect();
         let mut generation = listed.iter().map(|name| name.generation).max().unwrap_or(0);
-        for entry in disk.list(dir)? {
+        let entries = disk.list(dir)?;
+        let present: BTreeSet<SegmentName> =
+            entries.iter().filter_map(|entry| SegmentName::parse(entry.name.strip_suffix(LOG)?)).collect();
+        let is_whole = listed.is_subset(&present);
+        for entry in entries {
             let name = [LOG, INDEX].iter().find_map(|suffix| entry.name.strip_suffix(suffix));
             if let Some(name) = name.and_then(SegmentName::parse).filter(|name| !listed.contains(name)) {
                 generation = generation.max(name.generation);
-                disk.remove_file(&format!("{dir}/{}", entry.name))?;
+                let path = format!("{dir}/{}", entry.name);
+                if is_whole || !path.ends_with(LOG) {
+                    disk.remove_file(&path)?;
+                } else {
+                    tracing::error!(path, "the journal does not list this cleaned segment; it is kept as *{UNLISTED}");
+                    disk.rename(&path, &format!("{path}{UNLISTED}"))?;
+                    // Before an empty file takes the place of the missing one, which hides that it was missing.
+                    disk.sync_dir(dir)?;
+                }
             }
         }
         let segments = manifest.files.iter().map(|file| open(disk, dir, file)).collect::<io::Result<_>>()?;
