@@ -13,10 +13,11 @@ use super::Reassignment;
 use super::pending_checks::{Found, PendingChecks};
 use crate::broker::tasks::stopped;
 use crate::controller::leadership::{AT_ONCE, BEHIND_MAX, hand_over};
-use crate::ids::{BrokerId, PartitionId, RaftIndex, ReplicaId};
+use crate::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId};
 use crate::machine::controller::Controller;
 use crate::machine::controller::brokers::FOUNDER;
 use crate::raft::group::Members;
+use crate::raft::transport::cleaned::cleaned_end;
 use crate::raft::{Group, Node, ProposeError};
 use crate::replica::Replica;
 
@@ -119,7 +120,7 @@ struct TargetReplicas {
 impl TargetReplicas {
     fn is_met(&self, members: &Members) -> bool {
         let wanted: BTreeSet<ReplicaId> = self.replicas.iter().copied().collect();
-        self.since.is_none() && TargetMembers { voters: &wanted, all: &wanted, preferred: None }.is_met(members)
+        self.since.is_none() && TargetMembers::of(&wanted).is_met(members)
     }
 }
 
@@ -179,7 +180,7 @@ impl Reassignment {
         let members = group.members();
         let present: BTreeSet<ReplicaId> = members.voters.iter().flatten().copied().collect();
         let voters = choose(&staying, &present, &availability.lost(), group.me());
-        !settle(&self.node, group, &members, &TargetMembers { voters: &voters, all: &all, preferred: None }).await
+        !settle(&self.node, group, &members, &TargetMembers { all: &all, ..TargetMembers::of(&voters) }).await
     }
 
     /// Sends a heartbeat if a live member lacks entries, or may not know that they are committed. In an idle group it
@@ -253,8 +254,10 @@ impl Reassignment {
     async fn settle_partition(&self, replica: &Replica, members: &Members, target: &TargetReplicas) -> bool {
         let (id, group) = (replica.id(), replica.group());
         let wanted: BTreeSet<ReplicaId> = target.replicas.iter().copied().collect();
-        let preferred = target.replicas.first().copied();
-        if !settle(&self.node, group, members, &TargetMembers { voters: &wanted, all: &wanted, preferred }).await {
+        let cleaned = replica.machine().lock().compaction().cleaned().map(|(upto, _)| upto);
+        let cleaned = cleaned.filter(|upto| *upto > replica.watermarks().log_start);
+        let goal = TargetMembers { preferred: target.replicas.first().copied(), cleaned, ..TargetMembers::of(&wanted) };
+        if !settle(&self.node, group, members, &goal).await {
             return true;
         }
         // Brokers remove the replicas that they are to lose after this report. No election may undo the change then.
@@ -327,9 +330,15 @@ struct TargetMembers<'a> {
     all: &'a BTreeSet<ReplicaId>,
     /// The voter that should lead.
     preferred: Option<ReplicaId>,
+    /// How far the present voters have cleaned.
+    cleaned: Option<Offset>,
 }
 
-impl TargetMembers<'_> {
+impl<'a> TargetMembers<'a> {
+    const fn of(voters: &'a BTreeSet<ReplicaId>) -> Self {
+        Self { voters, all: voters, preferred: None, cleaned: None }
+    }
+
     fn is_met(&self, members: &Members) -> bool {
         let present: BTreeSet<ReplicaId> = members.voters.iter().flatten().chain(&members.learners).copied().collect();
         self.has_voters(members) && present == *self.all
@@ -399,6 +408,15 @@ async fn step(node: &Node, group: &Group, members: &Members, goal: &TargetMember
         return Ok(());
     }
     if !goal.has_voters(members) {
+        // As the leader, a replica that has not cleaned would serve values whose tombstones the others are about to
+        // remove. A consumer that goes on at one of them would never hear of the deletion.
+        if let Some(cleaned) = goal.cleaned {
+            for learner in goal.voters.intersection(&members.learners) {
+                if !cleaned_end(node, group.id(), *learner).await.is_ok_and(|end| end >= cleaned) {
+                    return Ok(());
+                }
+            }
+        }
         let names: Vec<String> = goal.voters.iter().map(ToString::to_string).collect();
         tracing::info!(partition = %group.id(), voters = names.join(" "), "changing the voters");
         return group.change_voters(goal.voters.clone(), members.at).await;
