@@ -4,11 +4,12 @@
 //! that a reader or the scrub finds later is mended while the group goes on, and is not served meanwhile. If it cannot
 //! be mended at once, a leader hands over. Without another replica, it stays until the operator runs `ottla repair`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -252,33 +253,43 @@ pub(crate) async fn run(
     mut stop: watch::Receiver<bool>,
 ) {
     let mut again: BTreeMap<PartitionId, RetryState> = BTreeMap::new();
+    // A copy of cleaned segments can take long. Other groups do not wait for it.
+    let (mut due, mut under_way, mut mending) = (VecDeque::new(), BTreeSet::new(), FuturesUnordered::new());
     loop {
-        let mut due = std::mem::take(&mut *repair.due.lock());
-        for (id, again) in &mut again {
+        let mut found = std::mem::take(&mut *repair.due.lock());
+        for (id, again) in again.iter_mut().filter(|(id, _)| !under_way.contains(*id)) {
             if again.is_due(repair.heard(*id)) {
-                due.insert(*id);
+                found.insert(*id);
             }
         }
-        let mending = futures::stream::iter(due).map(|id| {
-            let (repair, controller, replicas) = (&repair, &controller, &replicas);
-            let is_first = !again.contains_key(&id);
-            async move { (id, repair.mend_group(controller, replicas, id, is_first).await) }
-        });
-        let mended: Vec<_> = mending.buffer_unordered(AT_ONCE).collect().await;
-        for (id, mended) in mended {
-            match mended {
-                Ok(()) => drop(again.remove(&id)),
-                Err(why) => again.entry(id).or_insert_with(RetryState::new).failed(id, &why),
-            }
+        for id in &due {
+            found.remove(id);
+        }
+        due.extend(found);
+        while under_way.len() < AT_ONCE
+            && let Some(id) = due.iter().position(|id| !under_way.contains(id)).and_then(|at| due.remove(at))
+        {
+            let (repair, controller, replicas, is_first) = (&repair, &controller, &replicas, !again.contains_key(&id));
+            under_way.insert(id);
+            mending.push(async move { (id, repair.mend_group(controller, replicas, id, is_first).await) });
         }
         let rests = if again.is_empty() { AGAIN_AFTER_MAX } else { AGAIN_AFTER };
         tokio::select! {
             biased;
-            () = stopped(&mut stop) => return,
+            () = stopped(&mut stop) => break,
+            Some((id, mended)) = mending.next() => {
+                under_way.remove(&id);
+                match mended {
+                    Ok(()) => drop(again.remove(&id)),
+                    Err(why) => again.entry(id).or_insert_with(RetryState::new).failed(id, &why),
+                }
+            }
             () = repair.wake.notified() => {}
             () = tokio::time::sleep(rests) => {}
         }
     }
+    // What has begun to write is not cut short.
+    mending.count().await;
 }
 
 impl ReplicaRepair {
