@@ -770,6 +770,28 @@ pub struct HoldsTransactionReply {
     #[prost(bool, optional, tag = "1")]
     pub holds: ::core::option::Option<bool>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitAppliedRequest {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitAppliedReply {
+    #[prost(bool, tag = "1")]
+    pub is_applied: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendAuditRequest {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<Group>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub batch: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendAuditReply {
+    #[prost(bool, tag = "1")]
+    pub is_committed: bool,
+}
 /// Generated client implementations.
 pub mod replication_client {
     #![allow(
@@ -2028,6 +2050,56 @@ pub mod membership_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Answered when this broker has applied the controller's log so far. This and the next: from level 4 on.
+        pub async fn await_applied(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitAppliedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitAppliedReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Membership/AwaitApplied",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.broker.v1.Membership", "AwaitApplied"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Another broker's audit lines, for a partition that this broker leads.
+        pub async fn append_audit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendAuditRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendAuditReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.broker.v1.Membership/AppendAudit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.broker.v1.Membership", "AppendAudit"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2100,6 +2172,22 @@ pub mod membership_server {
             request: tonic::Request<super::HoldsTransactionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::HoldsTransactionReply>,
+            tonic::Status,
+        >;
+        /// Answered when this broker has applied the controller's log so far. This and the next: from level 4 on.
+        async fn await_applied(
+            &self,
+            request: tonic::Request<super::AwaitAppliedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitAppliedReply>,
+            tonic::Status,
+        >;
+        /// Another broker's audit lines, for a partition that this broker leads.
+        async fn append_audit(
+            &self,
+            request: tonic::Request<super::AppendAuditRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendAuditReply>,
             tonic::Status,
         >;
     }
@@ -2605,6 +2693,96 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HoldsTransactionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Membership/AwaitApplied" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitAppliedSvc<T: Membership>(pub Arc<T>);
+                    impl<
+                        T: Membership,
+                    > tonic::server::UnaryService<super::AwaitAppliedRequest>
+                    for AwaitAppliedSvc<T> {
+                        type Response = super::AwaitAppliedReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitAppliedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Membership>::await_applied(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitAppliedSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.broker.v1.Membership/AppendAudit" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendAuditSvc<T: Membership>(pub Arc<T>);
+                    impl<
+                        T: Membership,
+                    > tonic::server::UnaryService<super::AppendAuditRequest>
+                    for AppendAuditSvc<T> {
+                        type Response = super::AppendAuditReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendAuditRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Membership>::append_audit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendAuditSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
@@ -33,6 +33,11 @@ pub trait Health: Send + Sync + 'static {
 
     /// Updates the metrics that are counted only when `/metrics` is read.
     fn update_metrics(&self) -> BoxFuture<'_, ()>;
+
+    /// Whether a request with this `Authorization` header may read the metrics. Probes need none.
+    fn admits(&self, _authorization: Option<&str>) -> bool {
+        true
+    }
 }
 
 #[derive(Clone)]
@@ -63,7 +68,11 @@ where
     axum::serve(listener, router).with_graceful_shutdown(stop).await
 }
 
-async fn show_metrics(State(admin): State<Admin>) -> Response {
+async fn show_metrics(State(admin): State<Admin>, headers: HeaderMap) -> Response {
+    if !admin.health.admits(headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok())) {
+        let why = "send the token of admin.token as \"Authorization: Bearer TOKEN\"\n";
+        return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Bearer")], why).into_response();
+    }
     admin.health.update_metrics().await;
     ([(header::CONTENT_TYPE, OPENMETRICS)], admin.metrics.encode()).into_response()
 }

@@ -1,5 +1,6 @@
 //! A whole broker, built from a configuration and an environment. Production, tests and the simulation start it alike.
 
+mod audit;
 mod cluster_metrics;
 mod compaction;
 mod data_dir_watch;
@@ -8,6 +9,7 @@ mod error;
 mod group_metrics;
 mod health;
 pub mod identity;
+mod listeners;
 mod membership;
 mod partitions;
 mod reassignment;
@@ -41,11 +43,13 @@ use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::blocking::{DiskStopped, on_disk};
 use crate::raft::{FatalHook, Flusher, Node, Peers};
+use crate::security::Security;
 use crate::server::{self, Context};
 use crate::sync::Mutex;
 pub use env::{Env, Tuning};
 pub use error::BrokerError;
 use identity::{DataDir, Founding, IdentityError, LifeState};
+use listeners::Listeners;
 use membership::Membership;
 use partitions::Partitions;
 use partitions::page_cache_topics::PageCacheTopics;
@@ -56,6 +60,7 @@ use tasks::Tasks;
 /// What a broker consists of, apart from its listeners.
 struct Parts {
     home: Arc<DataDir>,
+    security: Arc<Security>,
     membership: Arc<Membership>,
     partitions: Arc<Partitions>,
     /// Gives groups their members and leaders, if this broker has others.
@@ -71,7 +76,8 @@ pub struct Broker {
     expelled: watch::Receiver<Option<String>>,
     stop: watch::Sender<bool>,
     listener: tokio::task::JoinHandle<()>,
-    kafka_address: SocketAddr,
+    /// The listeners for clients, by name; one at least.
+    kafka_addresses: Vec<(String, SocketAddr)>,
     admin_address: Option<SocketAddr>,
     port: Option<membership::Port>,
 }
@@ -91,22 +97,30 @@ impl Broker {
     /// As there.
     pub async fn start_tuned(config: Config, env: Env, tuning: Tuning) -> Result<Self, BrokerError> {
         let (stop, stopping) = watch::channel(false);
-        let listen = config.kafka.listen.to_string();
-        let refused = |source| BrokerError::Listen { address: listen.clone(), what: "Kafka clients", source };
-        let listener = env.network.bind(&listen).await.map_err(refused)?;
-        let kafka_address = listener.local_addr();
+        let security = Arc::new(Security::open(&config, &env.network, &env.clock).map_err(BrokerError::Security)?);
+        let audit_sink = audit::Sink::open(&config)?;
+        let listeners = Listeners::bind(&config, &*env.network).await?;
+        // All that follows talks to other brokers only.
+        let env = Env { network: Arc::clone(&security.peer_network), ..env };
         let disk = Arc::clone(&env.disk);
         let stored = on_disk(&env.disk, Lane::Read, move || identity::stored(&disk)).await??;
         let port = membership::Port::open(&config, &env, stored.as_ref()).await?;
-        let parts = Parts::open(&config, &env, tuning, kafka_address, port.as_ref(), stored.is_none()).await?;
-        let Parts { home, membership, partitions, .. } = &parts;
+        let parts = Parts::open(&config, &env, tuning, &listeners, security, port.as_ref(), stored.is_none()).await?;
+        let Parts { home, membership, partitions, security, .. } = &parts;
         parts.serve_as_elected();
         if let Some(port) = &port {
             membership.meet_all();
             port.serve_all(membership, &partitions.transactions);
-            membership.register(port).await?;
+            membership.register(port, &listeners).await?;
         }
-        let context = Arc::new(parts.context(&config, &env, upgrade::Upgrader::new(membership, port.as_ref())));
+        let is_enforced = partitions.controller.read(|controller| controller.access().is_enforced);
+        listeners.warn_if_open(&config, port.as_ref().is_some_and(|port| port.is_public), is_enforced);
+        let upgrade = upgrade::Upgrader::new(membership, port.as_ref());
+        let context = Arc::new(parts.context(&config, &env, &listeners, upgrade));
+        partitions.tasks.spawn(Arc::clone(security).keep_current());
+        if let Some(sink) = audit_sink {
+            partitions.tasks.spawn(sink.run(Arc::clone(&context)));
+        }
         partitions.replace_lost_replicas(home, &env.boot_id).await?;
         let (expel, expelled) = watch::channel(None);
         let mut reconciled = Reconciled::new(expel);
@@ -115,17 +129,24 @@ impl Broker {
         if port.is_some() {
             health::hear_of_leaders(&partitions.node, &partitions.controller).await;
         }
-        listener.open().map_err(refused)?;
-        let admin_address = health::start_admin(&config, &env.network, partitions, stopping.clone()).await?;
-        let listener = tokio::spawn(server::serve(Arc::clone(&context), listener, stopping));
+        listeners.open()?;
+        let admin_address = health::start_admin(&config, security, partitions, stopping.clone()).await?;
+        let kafka_addresses = listeners.addresses();
+        let listener = tokio::spawn(server::serve_all(Arc::clone(&context), listeners.sockets, stopping));
         let boot_id = env.boot_id;
-        Ok(Self { parts, boot_id, context, expelled, stop, listener, kafka_address, admin_address, port })
+        Ok(Self { parts, boot_id, context, expelled, stop, listener, kafka_addresses, admin_address, port })
     }
 
-    /// Where Kafka clients connect.
+    /// Where Kafka clients connect: the first listener.
     #[must_use]
     pub fn kafka_address(&self) -> SocketAddr {
-        self.kafka_address
+        self.kafka_addresses[0].1
+    }
+
+    /// All listeners for Kafka clients, by name.
+    #[must_use]
+    pub fn kafka_addresses(&self) -> &[(String, SocketAddr)] {
+        &self.kafka_addresses
     }
 
     /// Where other brokers connect, if there are to be any.
@@ -161,6 +182,8 @@ impl Broker {
     /// # Errors
     /// If the clean stop could not be recorded. The next start then recovers the logs as after a crash.
     pub async fn stop(self) -> Result<(), BrokerError> {
+        // While this broker still leads: the audit log's topic may have no other replica.
+        audit::drain(&self.parts.security).await;
         if let Some(reassignment) = &self.parts.reassignment {
             reassignment.hand_everything_over().await;
         }
@@ -171,6 +194,7 @@ impl Broker {
         if let Err(error) = self.listener.await {
             tracing::error!(%error, "the listener for clients has ended badly");
         }
+        audit::drain(&self.parts.security).await;
         self.parts.close(&self.boot_id).await
     }
 }
@@ -180,19 +204,18 @@ impl Parts {
         config: &Config,
         env: &Env,
         tuning: Tuning,
-        kafka_address: SocketAddr,
+        listeners: &Listeners,
+        security: Arc<Security>,
         port: Option<&membership::Port>,
         is_new: bool,
     ) -> Result<Self, BrokerError> {
         let mut random = StdRng::seed_from_u64(env.seed);
         let ids = (kafka_id(&mut random), kafka_id(&mut random));
-        let endpoints = endpoints(config, kafka_address, port);
-        let (founding, known) = match port {
-            Some(port) if is_new => port.find_cluster(env, &ids, &endpoints).await?,
-            _ => (Founding::new_cluster(ids.0, ids.1, Level::NEWEST), Vec::new()),
-        };
+        let endpoints = endpoints(config, listeners, port);
+        let may_found = listeners.may_found(config, port.is_some_and(|port| port.is_public));
+        let (founding, known) = find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
-        let (metrics, clean) = (Arc::new(Metrics::new(&api_names(), &error_names())), home.was_clean());
+        let (metrics, clean) = (metrics(&security), home.was_clean());
         let flusher = start_flusher(env, tuning, &home, &metrics, random.random()).await?.watch(&journal);
         let (tasks, seed) = (Arc::<Tasks>::default(), random.random());
         let node = start_node(config, env, &home, port, &known, &tasks)?;
@@ -205,7 +228,6 @@ impl Parts {
             journal: &journal,
             flusher: &flusher,
             node: &node,
-
             clean,
             seed,
         };
@@ -224,7 +246,6 @@ impl Parts {
             flusher,
             page_cache_topics,
             node,
-
             group_setup: partitions::open::group_setup(config, &controller),
             controller,
             replicas,
@@ -238,7 +259,7 @@ impl Parts {
             random: Mutex::new(random),
             tasks,
         };
-        Ok(Self { home, membership, partitions: Arc::new(partitions), reassignment })
+        Ok(Self { home, security, membership, partitions: Arc::new(partitions), reassignment })
     }
 
     /// Has the partitions told whenever a replica here begins or ceases to serve.
@@ -288,7 +309,7 @@ impl Parts {
         }
     }
 
-    fn context(&self, config: &Config, env: &Env, upgrade: Arc<dyn server::Upgrade>) -> Context {
+    fn context(&self, config: &Config, env: &Env, listeners: &Listeners, upgrade: Arc<dyn server::Upgrade>) -> Context {
         let Partitions { node, controller, replicas, coordinators, metrics, .. } = &*self.partitions;
         let endpoints = self.membership.endpoints();
         let advertised_port = i32::from(endpoints.kafka_port);
@@ -301,6 +322,8 @@ impl Parts {
             cluster_id: self.home.identity.cluster_id.clone(),
             advertised_host: endpoints.kafka_host.clone(),
             advertised_port,
+            listeners: listeners.all.clone(),
+            security: Arc::clone(&self.security),
             rack: config.broker.rack.clone(),
             controller: Arc::clone(controller),
             node: Arc::clone(node),
@@ -373,8 +396,25 @@ impl Parts {
     }
 }
 
-fn endpoints(config: &Config, kafka_address: SocketAddr, port: Option<&membership::Port>) -> Endpoints {
-    let advertised = config.kafka.advertised(kafka_address.port());
+/// Returns the identity for a data directory that `is_new`, and the brokers that this one has heard of meanwhile.
+async fn find_cluster(
+    env: &Env,
+    port: Option<&membership::Port>,
+    is_new: bool,
+    ids: (String, String),
+    endpoints: &Endpoints,
+    may_found: Result<(), BrokerError>,
+) -> Result<(Founding, Vec<Peer>), BrokerError> {
+    match port {
+        Some(port) if is_new => return port.find_cluster(env, &ids, endpoints, may_found).await,
+        None if is_new => may_found?,
+        _ => {}
+    }
+    Ok((Founding::new_cluster(ids.0, ids.1, Level::NEWEST), Vec::new()))
+}
+
+fn endpoints(config: &Config, listeners: &Listeners, port: Option<&membership::Port>) -> Endpoints {
+    let advertised = listeners.all[0].advertised.clone();
     Endpoints {
         cluster: port.map(|port| config.cluster.advertised(port.address.port()).to_string()).unwrap_or_default(),
         kafka_host: advertised.host,
@@ -480,12 +520,10 @@ fn mark_failed(home: &Arc<DataDir>, env: &Env) -> FatalHook {
     })
 }
 
-fn api_names() -> Vec<crate::metrics::Named> {
-    ApiKey::ALL.iter().map(|api| (api.key(), api.spec().name)).collect()
-}
-
-fn error_names() -> Vec<crate::metrics::Named> {
-    ErrorCode::ALL.iter().map(|code| (code.0, code.name())).collect()
+fn metrics(security: &Security) -> Arc<Metrics> {
+    let apis: Vec<_> = ApiKey::ALL.iter().map(|api| (api.key(), api.spec().name)).collect();
+    let errors: Vec<_> = ErrorCode::ALL.iter().map(|code| (code.0, code.name())).collect();
+    Arc::new(Metrics::new(&apis, &errors).with_security(&security.metrics))
 }
 
 /// A random id in the form Kafka prints: 22 characters of URL-safe base 64.

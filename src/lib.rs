@@ -10,6 +10,7 @@
 //!
 //! Shell: async, thin, no decisions.
 //! - [`net`]: the network behind traits.
+//! - [`security`]: who a client or a broker is: TLS, SASL, the audit log.
 //! - [`raft`]: the only module that names openraft.
 //! - [`cluster`]: how brokers find each other and join a cluster.
 //! - [`replica`]: one partition on this broker: append, watermarks.
@@ -44,5 +45,6 @@ pub mod net;
 pub mod protocol;
 pub mod raft;
 pub mod replica;
+pub mod security;
 pub mod server;
 pub mod sync;

@@ -7,11 +7,13 @@
 mod cluster;
 mod compaction;
 mod groups;
+mod security;
 mod transactions;
 
 pub use cluster::{ClusterFigures, Lag};
 pub use compaction::{CompactionFigures, CompactionMetrics};
 pub use groups::{GroupFigures, GroupPosition};
+pub use security::SecurityMetrics;
 pub use transactions::TransactionFigures;
 
 use std::sync::Arc;
@@ -218,6 +220,13 @@ impl Metrics {
             transactions: collector(&mut registry),
             registry,
         }
+    }
+
+    /// The same metrics, and these too.
+    #[must_use]
+    pub fn with_security(mut self, security: &SecurityMetrics) -> Self {
+        security.register(&mut self.registry);
+        self
     }
 
     /// Shows these figures of consumer groups from now on.

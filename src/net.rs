@@ -76,6 +76,10 @@ pub trait Listener: Send + Sync {
     }
     /// Where it listens, with the real port if 0 was asked for.
     fn local_addr(&self) -> SocketAddr;
+    /// Whether other machines can connect. A simulation has none.
+    fn is_public(&self) -> bool {
+        false
+    }
 }
 
 /// Where connections come from and go to.
@@ -111,6 +115,7 @@ struct TokioListener {
     bound: Mutex<Vec<TcpSocket>>,
     open: OnceLock<Vec<TcpListener>>,
     address: SocketAddr,
+    is_public: bool,
 }
 
 fn split(stream: TcpStream, peer: SocketAddr) -> io::Result<Connection> {
@@ -154,6 +159,10 @@ impl Listener for TokioListener {
 
     fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    fn is_public(&self) -> bool {
+        self.is_public
     }
 }
 
@@ -265,8 +274,11 @@ fn bind_once(addresses: &[SocketAddr]) -> io::Result<Option<TokioListener>> {
             Err(error) => failed = Some(error),
         }
     }
+    let is_public = addresses.iter().any(|address| !address.ip().to_canonical().is_loopback());
     match (first, failed) {
-        (Some(address), _) => Ok(Some(TokioListener { bound: Mutex::new(bound), open: OnceLock::new(), address })),
+        (Some(address), _) => {
+            Ok(Some(TokioListener { bound: Mutex::new(bound), open: OnceLock::new(), address, is_public }))
+        }
         (None, Some(error)) => Err(error),
         (None, None) => Ok(None),
     }

@@ -85,6 +85,18 @@ fn security_agrees() {
 }
 
 #[test]
+fn users_and_quotas_agree() {
+    agree::<ours::DescribeClientQuotasRequest, theirs::DescribeClientQuotasRequest>();
+    agree::<ours::DescribeClientQuotasResponse, theirs::DescribeClientQuotasResponse>();
+    agree::<ours::AlterClientQuotasRequest, theirs::AlterClientQuotasRequest>();
+    agree::<ours::AlterClientQuotasResponse, theirs::AlterClientQuotasResponse>();
+    agree::<ours::DescribeUserScramCredentialsRequest, theirs::DescribeUserScramCredentialsRequest>();
+    agree::<ours::DescribeUserScramCredentialsResponse, theirs::DescribeUserScramCredentialsResponse>();
+    agree::<ours::AlterUserScramCredentialsRequest, theirs::AlterUserScramCredentialsRequest>();
+    agree::<ours::AlterUserScramCredentialsResponse, theirs::AlterUserScramCredentialsResponse>();
+}
+
+#[test]
 fn discovery_agrees() {
     agree::<ours::ApiVersionsRequest, theirs::ApiVersionsRequest>();
     agree::<ours::ApiVersionsResponse, theirs::ApiVersionsResponse>();

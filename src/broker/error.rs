@@ -20,6 +20,9 @@ pub enum BrokerError {
     /// There is no cluster for this broker.
     #[error("{0}")]
     Cluster(String),
+    /// A certificate or a secret cannot be used, or a port would be open.
+    #[error("{0}")]
+    Security(String),
     /// A listener could not be opened.
     #[error("listen on {address} for {what}: {source}")]
     Listen {

@@ -18,9 +18,10 @@ use crate::admin::{self, Health};
 use crate::config::Config;
 use crate::controller::ControllerHandle;
 use crate::ids::{PartitionId, PartitionIndex, ReplicaId};
-use crate::net::{BoxFuture, Listener, Network, Reader, Writer};
+use crate::net::{BoxFuture, Listener, Reader, Writer};
 use crate::raft::liveness::SUSPECT_AFTER;
 use crate::raft::{Flusher, Node};
+use crate::security::Security;
 
 /// How long a starting broker waits to learn which brokers lead, and how often it checks. An election takes less.
 const HEAR_WITHIN: Duration = Duration::from_secs(1);
@@ -51,6 +52,7 @@ impl axum::serve::Listener for AdminListener {
 }
 
 struct Probe {
+    security: Arc<Security>,
     flusher: Arc<Flusher>,
     stopping: watch::Receiver<bool>,
     cluster: ClusterCounter,
@@ -72,6 +74,10 @@ impl Health for Probe {
         if *self.stopping.borrow() { Err("the broker is stopping".to_owned()) } else { Ok(()) }
     }
 
+    fn admits(&self, authorization: Option<&str>) -> bool {
+        self.security.admits_to_admin(authorization)
+    }
+
     fn update_metrics(&self) -> BoxFuture<'_, ()> {
         self.cluster.count();
         Box::pin(async {
@@ -82,7 +88,7 @@ impl Health for Probe {
 }
 
 impl Probe {
-    fn new(partitions: &Partitions, stopping: watch::Receiver<bool>) -> Self {
+    fn new(partitions: &Partitions, security: &Arc<Security>, stopping: watch::Receiver<bool>) -> Self {
         let Partitions { node, controller, replicas, coordinators, metrics, flusher, .. } = partitions;
         let cluster = ClusterCounter {
             node: Arc::clone(node),
@@ -103,26 +109,26 @@ impl Probe {
             metrics: Arc::clone(metrics),
             last: tokio::sync::Mutex::default(),
         };
-        Self { flusher: Arc::clone(flusher), stopping, cluster, groups, transactions }
+        Self { security: Arc::clone(security), flusher: Arc::clone(flusher), stopping, cluster, groups, transactions }
     }
 }
 
 /// Serves the admin port, if one is configured. Returns its address.
 pub(super) async fn start_admin(
     config: &Config,
-    network: &Arc<dyn Network>,
+    security: &Arc<Security>,
     partitions: &Partitions,
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<SocketAddr>, BrokerError> {
     let Some(address) = &config.admin.listen else { return Ok(None) };
     let address = address.to_string();
-    let listener = network.listen(&address).await.map_err(|source| BrokerError::Listen {
+    let listener = security.admin_network.listen(&address).await.map_err(|source| BrokerError::Listen {
         address,
         what: "metrics and health checks",
         source,
     })?;
     let bound = listener.local_addr();
-    let probe = Probe::new(partitions, stopping.clone());
+    let probe = Probe::new(partitions, security, stopping.clone());
     let metrics = Arc::clone(&partitions.metrics);
     let mut stop = stopping;
     let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };

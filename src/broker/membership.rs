@@ -1,19 +1,20 @@
 //! This broker's place in its cluster: how it joins, answers the others, and knows where they are.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use super::audit;
 use super::env::Env;
 use super::error::BrokerError;
 use super::identity::{DataDir, Founding, Identity, announce, directory};
-use super::retry::LoggedReason;
+use super::listeners::Listeners;
+use super::retry::Waiting;
 use super::tasks::Tasks;
 use crate::cluster::bootstrap::{Step, step};
 use crate::cluster::port::{Services, serve};
@@ -42,8 +43,6 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 const GONE_AFTER: Duration = Duration::from_secs(5);
 /// How long a broker waits before it creates a cluster. If it was in one, the running brokers connect to it meanwhile.
 const FOUND_AFTER: Duration = Duration::from_millis(500);
-/// How often a broker logs again what it waits for.
-const SAY_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// This broker's place in its cluster, once it has one.
 pub(super) struct Membership {
@@ -74,6 +73,8 @@ pub(super) struct ClusterHandler {
 /// The port for other brokers, open.
 pub(super) struct Port {
     pub(super) address: std::net::SocketAddr,
+    /// Whether other machines can connect.
+    pub(super) is_public: bool,
     pub(super) handler: Arc<ClusterHandler>,
     pub(super) beats: BeatThread,
     services: watch::Sender<Services>,
@@ -103,7 +104,7 @@ impl Port {
             what: "other brokers",
             source,
         })?;
-        let address = listener.local_addr();
+        let (address, is_public) = (listener.local_addr(), listener.is_public());
         let me = Introduction {
             broker: config.broker.id,
             directory: DirectoryId(stored.map(Identity::directory).unwrap_or_default()),
@@ -124,7 +125,7 @@ impl Port {
         let (services, served) = watch::channel(Services { groups: None, handler: Arc::clone(&handler) as _ });
         let beats = BeatThread::start().map_err(|error| BrokerError::Cluster(format!("start a thread: {error}")))?;
         let task = tokio::spawn(serve(listener, served, beats.handle())).abort_handle();
-        Ok(Some(Self { address, handler, beats, services, task }))
+        Ok(Some(Self { address, is_public, handler, beats, services, task }))
     }
 
     /// Finds a cluster for a broker with an empty data directory: creates one or joins one. Retries until it has one.
@@ -133,6 +134,7 @@ impl Port {
         env: &Env,
         ids: &(String, String),
         endpoints: &Endpoints,
+        may_found: Result<(), BrokerError>,
     ) -> Result<(Founding, Vec<Peer>), BrokerError> {
         let (cluster_id, drawn) = ids;
         let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
@@ -156,7 +158,9 @@ impl Port {
                     called.unwrap_or_default()
                 )),
                 Step::Found => {
-                    let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, Level::min); let founding = Founding::new_cluster(cluster_id.clone(), directory_id.clone(), level);
+                    may_found?;
+                    let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, Level::min);
+                    let founding = Founding::new_cluster(cluster_id.clone(), directory_id.clone(), level);
                     tracing::info!(cluster = cluster_id, "founded a cluster");
                     return Ok((founding, Vec::new()));
                 }
@@ -208,22 +212,6 @@ enum Acquaintance {
     Superseded,
     /// It does not belong to the cluster any more.
     Removed,
-}
-
-/// Logs what a broker waits for, when that changes and every few seconds.
-#[derive(Default)]
-struct Waiting {
-    logged: LoggedReason,
-    at: Option<Instant>,
-}
-
-impl Waiting {
-    fn say(&mut self, why: &str) {
-        if self.logged.is_news(why) || self.at.is_none_or(|at| at.elapsed() > SAY_AGAIN_AFTER) {
-            tracing::info!(why, "waiting for the cluster");
-            self.at = Some(Instant::now());
-        }
-    }
 }
 
 impl ClusterHandler {
@@ -346,6 +334,19 @@ impl MembershipHandler for ClusterHandler {
                 None => Err("it is starting".to_owned()),
             }
         })
+    }
+
+    fn await_applied(&self, index: RaftIndex) -> BoxFuture<'_, bool> {
+        // A broker that is starting catches up before it takes clients.
+        Box::pin(async move {
+            OptionFuture::from(self.membership().as_ref().map(|it| it.controller.wait_applied(index)))
+                .await
+                .unwrap_or(true)
+        })
+    }
+
+    fn append_audit(&self, partition: PartitionId, batch: bytes::Bytes) -> BoxFuture<'_, bool> {
+        Box::pin(audit::append_here(self.membership().and_then(|it| it.replicas.get(partition)), batch))
     }
 
     fn elect(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Vec<Elected>> {
@@ -535,7 +536,7 @@ impl Membership {
     ///
     /// # Errors
     /// If the cluster has removed or replaced this broker, or if the seeds are of another cluster.
-    pub(super) async fn register(&self, port: &Port) -> Result<(), BrokerError> {
+    pub(super) async fn register(&self, port: &Port, listeners: &Listeners) -> Result<(), BrokerError> {
         let mut waiting = Waiting::default();
         let directory = DirectoryId(self.home.identity.directory());
         loop {
@@ -555,10 +556,13 @@ impl Membership {
                 }
                 let endpoints = self.endpoints();
                 let join = |controller: &Controller| {
-                    Ok::<_, Infallible>((controller.decide_join(self.broker, directory, &endpoints).records, ()))
+                    let mut records = controller.decide_join(self.broker, directory, &endpoints).records;
+                    records.extend(listeners.decide(controller, self.broker)?);
+                    Ok((records, ()))
                 };
                 match self.controller.change(join).await {
                     Ok(()) => return Ok(()),
+                    Err(ChangeError::Refused(why)) => return Err(BrokerError::Cluster(why)),
                     Err(error) => waiting.say(&error.to_string()),
                 }
             } else {

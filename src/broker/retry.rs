@@ -38,3 +38,22 @@ impl LoggedReason {
 
 /// How long one partition may keep housekeeping waiting: its group has lost its majority, or has no room.
 pub(crate) const STEP_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How often a broker logs again what it waits for.
+const SAY_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+/// Logs what a broker waits for, when that changes and every few seconds.
+#[derive(Default)]
+pub(super) struct Waiting {
+    logged: LoggedReason,
+    at: Option<Instant>,
+}
+
+impl Waiting {
+    pub(super) fn say(&mut self, why: &str) {
+        if self.logged.is_news(why) || self.at.is_none_or(|at| at.elapsed() > SAY_AGAIN_AFTER) {
+            tracing::info!(why, "waiting for the cluster");
+            self.at = Some(Instant::now());
+        }
+    }
+}

@@ -140,6 +140,24 @@ pub async fn barrier(link: &Link) -> Result<Option<RaftIndex>, CallFailed> {
     })
 }
 
+/// Waits a while until a broker has applied the controller's log up to `index`. Returns whether it has.
+///
+/// # Errors
+/// As [`hello`].
+pub async fn await_applied(link: &Link, index: RaftIndex) -> Result<bool, CallFailed> {
+    let request = link.request(proto::AwaitAppliedRequest { index: index.0 });
+    Ok(within(BARRIER_PATIENCE, link.coordinators().await_applied(request)).await?.is_applied)
+}
+
+/// Has a partition's leader append a batch of audit lines. Returns whether it is committed.
+///
+/// # Errors
+/// As [`hello`].
+pub async fn append_audit(link: &Link, partition: PartitionId, batch: Bytes) -> Result<bool, CallFailed> {
+    let request = link.request(proto::AppendAuditRequest { partition: Some(wire::put_group(partition)), batch });
+    Ok(within(JOIN_PATIENCE, link.coordinators().append_audit(request)).await?.is_committed)
+}
+
 /// Asks the controller's leader for the state of its group. Returns `None` if that broker does not lead.
 ///
 /// # Errors

@@ -192,6 +192,25 @@ impl Membership for MembershipService {
         serve_holds(&*self.transactions(&request)?, request.into_inner()).await.map(Response::new)
     }
 
+    async fn await_applied(
+        &self,
+        request: Request<proto::AwaitAppliedRequest>,
+    ) -> Result<Response<proto::AwaitAppliedReply>, Status> {
+        self.check(&request)?;
+        let is_applied = self.handler.await_applied(RaftIndex(request.into_inner().index)).await;
+        Ok(Response::new(proto::AwaitAppliedReply { is_applied }))
+    }
+
+    async fn append_audit(
+        &self,
+        request: Request<proto::AppendAuditRequest>,
+    ) -> Result<Response<proto::AppendAuditReply>, Status> {
+        self.check(&request)?;
+        let proto::AppendAuditRequest { partition, batch } = request.into_inner();
+        let is_committed = self.handler.append_audit(wire::group(&partition.unwrap_or_default())?, batch).await;
+        Ok(Response::new(proto::AppendAuditReply { is_committed }))
+    }
+
     async fn quorum(&self, request: Request<proto::QuorumRequest>) -> Result<Response<proto::QuorumReply>, Status> {
         self.check(&request)?;
         let outcome = match self.handler.quorum() {

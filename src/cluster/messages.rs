@@ -141,6 +141,14 @@ pub trait MembershipHandler: Send + Sync + 'static {
     fn transactions(&self) -> Option<Arc<dyn TransactionHandler>> {
         None
     }
+    /// Waits until this broker has applied the controller's log up to `index`. Returns whether it has.
+    fn await_applied(&self, _index: RaftIndex) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
+    }
+    /// Appends a batch of audit lines to a partition that this broker leads. Returns whether it is committed.
+    fn append_audit(&self, _partition: PartitionId, _batch: bytes::Bytes) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
+    }
     /// Has the preferred replicas lead these partitions. Returns the outcomes in the same order.
     fn elect(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Vec<Elected>>;
 }

@@ -41,6 +41,8 @@ durability = "page-cache"
 [kafka]
 listen = "0.0.0.0:9093"
 advertise = "broker.example.com:0"
+protocol = "SASL_SSL"
+client_certificates = "wanted"
 [cluster]
 name = "orders"
 listen = "0.0.0.0:9193"
@@ -49,6 +51,8 @@ seeds = ["seed.example.com:9192", "[::1]:9193"]
 balance = false
 move_bytes_per_second = 1_000_000
 transaction_version = 1
+tls = "optional"
+tls_name = "any.example.com"
 [topics]
 auto_create = false
 partitions = 0x10
@@ -85,6 +89,30 @@ level = "debug"
 format = "json"
 [admin]
 listen = "127.0.0.1:9645"
+tls = true
+token = "env:TOKEN"
+[tls]
+dir = "/etc/ottla/certs"
+cert = "/etc/ottla/cert.pem"
+key = "/etc/ottla/key.pem"
+ca = "/etc/ottla/ca.pem"
+principal_rules = "RULE:^CN=([^,]+).*$/$1/L,DEFAULT"
+[security]
+open = true
+admin_password = "file:/etc/ottla/admin.password"
+super_users = ["User:CN=ann,O=shop", "User:bob"]
+mechanisms = ["SCRAM-SHA-512", "OAUTHBEARER"]
+session_seconds = 17
+[oauth]
+jwks = "https://login.example.com/keys"
+issuer = "https://login.example.com"
+audience = ["kafka", "ottla"]
+principal_claim = "client_id"
+clock_skew_seconds = 18
+[audit]
+file = "/var/log/ottla/audit.jsonl"
+topic = ""
+sample = 19
 "#;
 
 #[test]
@@ -111,6 +139,41 @@ fn every_key_can_be_set() {
     assert_eq!(load("[admin]\nlisten = \"\"\n").map(|config| config.admin.listen), Ok(None));
     let left = EVERY_KEY.lines().filter(|line| line.contains(" = ")).count();
     assert_eq!(left, KEYS.len(), "a key has no line in this test");
+}
+
+#[test]
+fn listeners_stand_beside_the_first_one_or_in_its_place() {
+    let secure = "[tls]\ndir = 'certs'\n[[kafka.listener]]\nlisten = '127.0.0.1:9093'\nprotocol = 'sasl_ssl'\n";
+    let names =
+        |file: &str| load(file).unwrap().kafka.all_listeners().into_iter().map(|it| it.name).collect::<Vec<_>>();
+    assert_eq!(names(secure), ["SASL_SSL"]);
+    assert_eq!(
+        names(&format!("[kafka]\nlisten = '127.0.0.1:9092'\n{secure}name = 'outside'")),
+        ["PLAINTEXT", "OUTSIDE"]
+    );
+    let second = "[[kafka.listener]]\nlisten = '0.0.0.0:9094'\nprotocol = 'SASL_SSL'\n";
+    for (file, told) in [
+        (&*format!("{secure}{second}"), "ottla.toml:3: kafka.listener: SASL_SSL needs an advertise"),
+        (&format!("{secure}{second}"), "two listeners are called SASL_SSL"),
+        (
+            &format!("{secure}advertize = 'a:1'"),
+            "ottla.toml:6: kafka.listener.advertize: unknown key (did you mean `advertise`?)",
+        ),
+        ("[[kafka.listener]]\nlisten = 'a:1'", "ottla.toml:1: kafka.listener.protocol: must be set"),
+        ("[kafka.listener]\nlisten = 'a:1'", "write [[kafka.listener]]"),
+        ("[kafka]\nprotocol = 'SSL'", "ottla.toml:2: kafka.protocol: SSL needs a certificate"),
+        ("[kafka]\nclient_certificates = 'required'", "has no TLS"),
+        ("[oauth]\njwks = 'keys.json'", "needs oauth.issuer and oauth.audience"),
+    ] {
+        let found = problems(file).join("\n");
+        assert!(found.contains(told), "{found}");
+    }
+}
+
+#[test]
+fn a_secret_in_the_file_is_refused_and_not_repeated() {
+    let found = problems("[security]\nadmin_password = 'hunter2'\n[admin]\ntoken = 12345\n").join("\n");
+    assert!(found.contains("file:PATH") && !found.contains("hunter2") && !found.contains("12345"), "{found}");
 }
 
 #[test]

@@ -38,6 +38,12 @@ impl HostPort {
     pub fn is_unspecified(&self) -> bool {
         self.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
     }
+
+    /// The address that others are told of a listener at this one, now that it has its port.
+    pub(super) fn advertised(&self, advertise: Option<&Self>, bound_port: u16) -> Self {
+        let address = advertise.unwrap_or(self);
+        Self { host: address.host.clone(), port: if address.port == 0 { bound_port } else { address.port } }
+    }
 }
 
 impl fmt::Display for HostPort {

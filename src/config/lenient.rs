@@ -6,7 +6,7 @@ use super::host_port::HostPort;
 
 /// Schemes that Kafka's files and other programs put before an address without TLS.
 const PLAIN_SCHEMES: [&str; 4] = ["PLAINTEXT", "tcp", "kafka", "http"];
-/// Schemes that ask for TLS or a login, which Ottla lacks.
+/// Schemes that ask for TLS or a login, which an address alone does not turn on.
 const SECURE_SCHEMES: [&str; 6] = ["SSL", "SASL_SSL", "SASL_PLAINTEXT", "https", "tls", "ssl"];
 
 const QUOTES: [char; 10] =
@@ -103,7 +103,7 @@ pub fn strip_scheme(text: &str) -> Result<&str, String> {
         return Ok(rest.trim_end_matches('/'));
     }
     Err(match SECURE_SCHEMES.iter().any(|name| is(name)) {
-        true => format!("{scheme}:// asks for TLS or a login, which there is not: PLAINTEXT:// is all"),
+        true => format!("{scheme}:// asks for TLS or a login, which are set apart from the address: write {rest}"),
         false => format!("{scheme}:// stands for nothing here: write {rest}"),
     })
 }

@@ -1,12 +1,15 @@
 //! Loads a configuration, and checks what fits together.
 
-use super::Config;
 use super::host_port::HostPort;
+use super::listener::{self, ClientCertificates, Listener};
 use super::problem::{Origin, Problem, Problems};
 use super::read::{self, Sources};
+use super::security::PeerTls;
+use super::{Config, Kafka};
 
 /// The key that has no default if `cluster.seeds` is set.
 const BROKER_ID: &str = "broker.id";
+const NO_CERTIFICATE: &str = "set tls.dir, or tls.cert and tls.key (`ottla cluster certs` makes them)";
 
 impl Config {
     /// Reads a configuration: defaults, then the file, then the environment, then the flags, then checks it as a whole.
@@ -21,12 +24,81 @@ impl Config {
                 let what = "must be set, and be another one on each broker, since cluster.seeds is set".to_owned();
                 problems.push(Problem { origin: Origin::Default, key: BROKER_ID.into(), what, suggestion: None });
             }
-            problems.extend(config.validate().into_iter().map(|(key, what)| {
+            // A file that lists its listeners does not get an open one besides.
+            let has_only_list = origins.keys().filter(|key| key.starts_with("kafka.")).eq([listener::KEY]);
+            if has_only_list && !config.kafka.listeners.is_empty() {
+                let mut listeners = std::mem::take(&mut config.kafka.listeners);
+                let Listener { name, listen, advertise, protocol, client_certificates } = listeners.remove(0);
+                config.kafka = Kafka { listen, advertise, protocol, client_certificates, name: Some(name), listeners };
+            }
+            let found = [config.validate(), config.validate_listeners(), config.validate_security()];
+            problems.extend(found.into_iter().flatten().map(|(key, what)| {
+                let key = if has_only_list && key.starts_with("kafka.") { listener::KEY } else { key };
                 let origin = origins.get(key).cloned().unwrap_or(Origin::Default);
                 Problem { origin, key: key.into(), what, suggestion: None }
             }));
         }
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
+    }
+
+    /// Whether brokers speak TLS with each other.
+    #[must_use]
+    pub fn peer_tls(&self) -> PeerTls {
+        match self.cluster.tls {
+            _ if self.cluster.seeds.is_empty() => PeerTls::Off,
+            Some(chosen) => chosen,
+            None if self.tls.has_certificate() => PeerTls::Required,
+            None => PeerTls::Off,
+        }
+    }
+
+    fn validate_listeners(&self) -> Vec<(&'static str, String)> {
+        let (all, mut found) = (self.kafka.all_listeners(), Vec::new());
+        for (at, Listener { name, listen, advertise, protocol, client_certificates }) in all.iter().enumerate() {
+            let mut refuse = |key, what: String| found.push((if at == 0 { key } else { listener::KEY }, what));
+            if at > 0 && advertise.as_ref().unwrap_or(listen).is_unspecified() {
+                refuse(listener::KEY, format!("{name} needs an advertise: the address that clients reach it by"));
+            }
+            if all[..at].iter().any(|other| other.name == *name) {
+                refuse(listener::KEY, format!("two listeners are called {name}: give one another name"));
+            }
+            if protocol.has_tls() && !self.tls.has_certificate() {
+                refuse("kafka.protocol", format!("{name} needs a certificate: {NO_CERTIFICATE}"));
+            }
+            match client_certificates {
+                ClientCertificates::None => {}
+                _ if !protocol.has_tls() => {
+                    refuse("kafka.client_certificates", format!("{name} has no TLS, so clients show no certificates"));
+                }
+                _ if !self.tls.has_authority() => {
+                    refuse("kafka.client_certificates", format!("{name} needs tls.ca to check clients' certificates"));
+                }
+                _ => {}
+            }
+        }
+        found
+    }
+
+    fn validate_security(&self) -> Vec<(&'static str, String)> {
+        let (tls, oauth, has_peer_tls) = (&self.tls, &self.oauth, self.peer_tls() != PeerTls::Off);
+        let rules = [
+            (tls.dir.is_none() && tls.cert.is_some() && tls.key.is_none(), "tls.cert", "needs tls.key"),
+            (tls.dir.is_none() && tls.key.is_some() && tls.cert.is_none(), "tls.key", "needs tls.cert"),
+            (has_peer_tls && !tls.has_certificate(), "cluster.tls", NO_CERTIFICATE),
+            (
+                has_peer_tls && tls.has_certificate() && !tls.has_authority(),
+                "cluster.tls",
+                "brokers check each other's certificates: set tls.ca, or cluster.tls = \"off\"",
+            ),
+            (self.admin.tls && !tls.has_certificate(), "admin.tls", NO_CERTIFICATE),
+            (
+                oauth.jwks.is_some() && (oauth.issuer.is_none() || oauth.audience.is_empty()),
+                "oauth.jwks",
+                "needs oauth.issuer and oauth.audience: without them, a token for any other service would do",
+            ),
+            (self.audit.file.is_some() && self.audit.topic.is_some(), "audit.topic", "cannot be set beside audit.file"),
+        ];
+        rules.into_iter().filter(|(is_broken, ..)| *is_broken).map(|(_, key, what)| (key, what.to_owned())).collect()
     }
 
     /// Finds values that are valid alone and do not fit together. Returns for each the key to blame and a sentence.
@@ -104,7 +176,8 @@ impl Config {
             ("cluster.listen", cluster),
             ("admin.listen", self.admin.listen.as_ref()),
         ];
-        let fixed = all.map(|(key, address)| (key, address.filter(|address| address.port != 0)));
+        let all = all.into_iter().chain(self.kafka.listeners.iter().map(|it| (listener::KEY, Some(&it.listen))));
+        let fixed: Vec<_> = all.map(|(key, address)| (key, address.filter(|address| address.port != 0))).collect();
         let mut found = Vec::new();
         for (at, (key, address)) in fixed.iter().enumerate() {
             let Some(address) = address else { continue };

@@ -8,14 +8,20 @@
 
 mod host_port;
 pub mod lenient;
+mod listener;
 mod load;
+mod principal_rules;
 mod problem;
 mod read;
+mod security;
 mod value;
 
 pub use host_port::HostPort;
+pub use listener::{ClientCertificates, Listener, Protocol};
+pub use principal_rules::PrincipalRules;
 pub use problem::{Origin, Problem, Problems};
 pub use read::{Flag, Sources};
+pub use security::{Audit, BROKER_NAME, Mechanism, Oauth, PeerTls, Secret, Security, Tls};
 
 use std::path::PathBuf;
 
@@ -27,7 +33,7 @@ use value::RawValue;
 pub struct Config {
     /// This broker.
     pub broker: Broker,
-    /// The listener for Kafka clients.
+    /// The listeners for Kafka clients.
     pub kafka: Kafka,
     /// The cluster that this broker belongs to.
     pub cluster: Cluster,
@@ -45,6 +51,14 @@ pub struct Config {
     pub log: Log,
     /// The listener for `/metrics`, `/healthz` and `/readyz`.
     pub admin: Admin,
+    /// This broker's certificate.
+    pub tls: Tls,
+    /// How clients sign in, and which of them may do everything.
+    pub security: Security,
+    /// Which tokens are accepted.
+    pub oauth: Oauth,
+    /// Where it is written down who did what.
+    pub audit: Audit,
 }
 
 /// `[broker]`
@@ -82,13 +96,34 @@ pub struct Kafka {
     /// The address that clients are told to connect to, if it is not the one listened on. Port 0 stands for the port
     /// listened on.
     pub advertise: Option<HostPort>,
+    /// What clients speak there.
+    pub protocol: Protocol,
+    /// Whether they show certificates there.
+    pub client_certificates: ClientCertificates,
+    /// That listener's name, if it is not its protocol. Only a `[[kafka.listener]]` that stands in for it has one.
+    pub name: Option<String>,
+    /// Further listeners.
+    pub listeners: Vec<Listener>,
 }
 
 impl Kafka {
+    /// All listeners, that of `listen` first.
+    #[must_use]
+    pub fn all_listeners(&self) -> Vec<Listener> {
+        let first = Listener {
+            name: self.name.clone().unwrap_or_else(|| self.protocol.name().to_owned()),
+            listen: self.listen.clone(),
+            advertise: self.advertise.clone(),
+            protocol: self.protocol,
+            client_certificates: self.client_certificates,
+        };
+        std::iter::once(first).chain(self.listeners.iter().cloned()).collect()
+    }
+
     /// The address that clients are told, now that the listener has its port.
     #[must_use]
     pub fn advertised(&self, bound_port: u16) -> HostPort {
-        advertised(&self.listen, self.advertise.as_ref(), bound_port)
+        self.listen.advertised(self.advertise.as_ref(), bound_port)
     }
 }
 
@@ -110,19 +145,18 @@ pub struct Cluster {
     pub move_bytes_per_second: u64,
     /// The protocol of transactions that clients are told to use. Kafka's feature `transaction.version`.
     pub transaction_version: i16,
+    /// Whether brokers speak TLS with each other; `None`: they must if this one has a certificate.
+    pub tls: Option<PeerTls>,
+    /// The name that the certificate of each broker is valid for, and that of no client.
+    pub tls_name: String,
 }
 
 impl Cluster {
     /// The address that the other brokers are told, now that the listener has its port.
     #[must_use]
     pub fn advertised(&self, bound_port: u16) -> HostPort {
-        advertised(&self.listen, self.advertise.as_ref(), bound_port)
+        self.listen.advertised(self.advertise.as_ref(), bound_port)
     }
-}
-
-fn advertised(listen: &HostPort, advertise: Option<&HostPort>, bound_port: u16) -> HostPort {
-    let address = advertise.unwrap_or(listen);
-    HostPort { host: address.host.clone(), port: if address.port == 0 { bound_port } else { address.port } }
 }
 
 /// `[topics]`
@@ -234,6 +268,10 @@ impl LogFormat {
 pub struct Admin {
     /// Where to listen; `None` does not.
     pub listen: Option<HostPort>,
+    /// Whether it speaks HTTPS, with this broker's certificate.
+    pub tls: bool,
+    /// The bearer token that `/metrics` asks for, if any.
+    pub token: Option<Secret>,
 }
 
 impl Default for Broker {
@@ -244,7 +282,14 @@ impl Default for Broker {
 
 impl Default for Kafka {
     fn default() -> Self {
-        Self { listen: HostPort::new("127.0.0.1", 9092), advertise: None }
+        Self {
+            listen: HostPort::new("127.0.0.1", 9092),
+            advertise: None,
+            protocol: Protocol::Plaintext,
+            client_certificates: ClientCertificates::None,
+            name: None,
+            listeners: Vec::new(),
+        }
     }
 }
 
@@ -258,6 +303,8 @@ impl Default for Cluster {
             balance: true,
             move_bytes_per_second: 50 << 20,
             transaction_version: 2,
+            tls: None,
+            tls_name: BROKER_NAME.to_owned(),
         }
     }
 }
@@ -325,7 +372,7 @@ impl Default for Log {
 
 impl Default for Admin {
     fn default() -> Self {
-        Self { listen: Some(HostPort::new("127.0.0.1", 9644)) }
+        Self { listen: Some(HostPort::new("127.0.0.1", 9644)), tls: false, token: None }
     }
 }
 
@@ -344,8 +391,8 @@ const fn key(
     Key { section, name, set }
 }
 
-/// The most keys that an operator can be expected to know.
-const KEYS_MAX: usize = 42;
+/// The most keys that an operator can be expected to know: those of an open broker, and those that close it.
+const KEYS_MAX: usize = 42 + 24;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// A frame's length is a signed integer of four bytes.
@@ -364,6 +411,10 @@ const KEYS: &[Key] = &[
     key("broker", "durability", |c, v| v.word(Durability::WORDS).map(|word| c.broker.durability = word)),
     key("kafka", "listen", |c, v| v.address().map(|address| c.kafka.listen = address)),
     key("kafka", "advertise", |c, v| v.address_or_empty().map(|address| c.kafka.advertise = address)),
+    key("kafka", "protocol", |c, v| v.word(Protocol::WORDS).map(|word| c.kafka.protocol = word)),
+    key("kafka", "client_certificates", |c, v| {
+        v.word(ClientCertificates::WORDS).map(|word| c.kafka.client_certificates = word)
+    }),
     key("cluster", "name", |c, v| v.text().map(|name| c.cluster.name = name)),
     key("cluster", "listen", |c, v| v.address().map(|address| c.cluster.listen = address)),
     key("cluster", "advertise", |c, v| v.address_or_empty().map(|address| c.cluster.advertise = address)),
@@ -371,6 +422,8 @@ const KEYS: &[Key] = &[
     key("cluster", "balance", |c, v| v.boolean().map(|yes| c.cluster.balance = yes)),
     key("cluster", "move_bytes_per_second", |c, v| v.number(0, 1 << 50).map(|n| c.cluster.move_bytes_per_second = n)),
     key("cluster", "transaction_version", |c, v| v.number(1, 2).map(|n| c.cluster.transaction_version = n)),
+    key("cluster", "tls", |c, v| v.word(PeerTls::WORDS).map(|word| c.cluster.tls = word)),
+    key("cluster", "tls_name", |c, v| v.text().map(|name| c.cluster.tls_name = name)),
     key("topics", "auto_create", |c, v| v.boolean().map(|yes| c.topics.auto_create = yes)),
     key("topics", "partitions", |c, v| v.number(1, 10_000).map(|n| c.topics.partitions = n)),
     key("topics", "replication_factor", |c, v| {
@@ -416,6 +469,26 @@ const KEYS: &[Key] = &[
     key("log", "level", |c, v| v.levels().map(|level| c.log.level = level)),
     key("log", "format", |c, v| v.word(LogFormat::WORDS).map(|word| c.log.format = word)),
     key("admin", "listen", |c, v| v.address_or_empty().map(|address| c.admin.listen = address)),
+    key("admin", "tls", |c, v| v.boolean().map(|yes| c.admin.tls = yes)),
+    key("admin", "token", |c, v| Secret::read(v).map(|secret| c.admin.token = secret)),
+    key("tls", "dir", |c, v| v.path_or_empty().map(|path| c.tls.dir = path)),
+    key("tls", "cert", |c, v| v.path_or_empty().map(|path| c.tls.cert = path)),
+    key("tls", "key", |c, v| v.path_or_empty().map(|path| c.tls.key = path)),
+    key("tls", "ca", |c, v| v.path_or_empty().map(|path| c.tls.ca = path)),
+    key("tls", "principal_rules", |c, v| PrincipalRules::parse(&v.text()?).map(|rules| c.tls.principal_rules = rules)),
+    key("security", "open", |c, v| v.boolean().map(|yes| c.security.open = yes)),
+    key("security", "admin_password", |c, v| Secret::read(v).map(|secret| c.security.admin_password = secret)),
+    key("security", "super_users", |c, v| security::principals(v).map(|all| c.security.super_users = all)),
+    key("security", "mechanisms", |c, v| security::mechanisms(v).map(|all| c.security.mechanisms = all)),
+    key("security", "session_seconds", |c, v| v.number(0, 31_536_000).map(|n| c.security.session_seconds = n)),
+    key("oauth", "jwks", |c, v| v.text_or_empty().map(|place| c.oauth.jwks = place)),
+    key("oauth", "issuer", |c, v| v.text_or_empty().map(|issuer| c.oauth.issuer = issuer)),
+    key("oauth", "audience", |c, v| v.list().map(|all| c.oauth.audience = all)),
+    key("oauth", "principal_claim", |c, v| v.text().map(|claim| c.oauth.principal_claim = claim)),
+    key("oauth", "clock_skew_seconds", |c, v| v.number(0, 3_600).map(|n| c.oauth.clock_skew_seconds = n)),
+    key("audit", "file", |c, v| v.path_or_empty().map(|path| c.audit.file = path)),
+    key("audit", "topic", |c, v| v.text_or_empty().map(|topic| c.audit.topic = topic)),
+    key("audit", "sample", |c, v| v.number(0, 1_000_000_000).map(|n| c.audit.sample = n)),
 ];
 
 /// As in Kafka, 0 is refused: a user who types it means "without limit", but each record would be deleted at once.

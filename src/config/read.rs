@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use toml::de::{DeTable, DeValue};
 
 use super::lenient::describe_confusable;
+use super::listener::{self, Listener};
 use super::problem::{Origin, Problem, nearest};
 use super::value::RawValue;
 use super::{Config, KEYS, Key};
@@ -121,6 +122,7 @@ impl Reader<'_> {
                 let (name, at) = (name.get_ref(), name.span().start);
                 match KEYS.iter().find(|key| key.section == section && key.name == name) {
                     Some(key) => self.set(key, &RawValue::Toml(value.get_ref()), origin(at)),
+                    None if section == "kafka" && name == "listener" => self.listeners(value.get_ref(), at, &origin),
                     None => {
                         let here = KEYS.iter().filter(|key| key.section == section).map(|key| key.name);
                         let near = nearest(name, here).map(Into::into).or_else(|| find_in_any_section(name));
@@ -136,11 +138,37 @@ impl Reader<'_> {
         });
     }
 
+    /// Reads all `[[kafka.listener]]`, the first of which stands at `at`.
+    fn listeners(&mut self, value: &DeValue<'_>, at: usize, origin: &dyn Fn(usize) -> Origin) {
+        const NO_TABLES: &str = "is a list of tables: write [[kafka.listener]] above each";
+        let DeValue::Array(tables) = value else { return self.problem(origin(at), listener::KEY, NO_TABLES, None) };
+        self.origins.insert(listener::KEY.to_owned(), origin(at));
+        for table in tables.iter() {
+            let DeValue::Table(entries) = table.get_ref() else {
+                return self.problem(origin(at), listener::KEY, NO_TABLES, None);
+            };
+            let (mut listener, mut left) = (Listener::blank(), vec!["listen", "protocol"]);
+            for (name, value) in entries {
+                let (name, at) = (name.get_ref(), name.span().start);
+                left.retain(|needed| needed != name);
+                if let Err(what) = listener.set(name, &RawValue::Toml(value.get_ref())) {
+                    let near = nearest(name, listener::KEYS).filter(|near| near != name).map(Into::into);
+                    self.problem(origin(at), format!("{}.{name}", listener::KEY), what, near);
+                }
+            }
+            for name in left {
+                self.problem(origin(table.span().start), format!("{}.{name}", listener::KEY), "must be set", None);
+            }
+            self.config.kafka.listeners.push(listener.named());
+        }
+    }
+
     fn env(&mut self, name: &str, value: &str) {
         if let Some(key) = KEYS.iter().find(|key| env_name(key) == name) {
             let origin = Origin::Env(name.into());
             return match value.contains(char::REPLACEMENT_CHARACTER) {
-                true => self.problem(origin, full_name(key), format!("is not UTF-8: `{value}`"), None),
+                // The value is not repeated: it may be a secret in the wrong place.
+                true => self.problem(origin, full_name(key), "is not UTF-8", None),
                 false => self.set(key, &RawValue::Text(value), origin),
             };
         }

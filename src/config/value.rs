@@ -33,7 +33,7 @@ impl RawValue<'_> {
         format!("must be {what}, not {given}{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())
     }
 
-    fn as_text(&self) -> Option<&str> {
+    pub(super) fn as_text(&self) -> Option<&str> {
         match self {
             Self::Toml(value) => value.as_str(),
             Self::Text(text) => Some(text),
@@ -53,6 +53,25 @@ impl RawValue<'_> {
     pub(super) fn path(&self) -> Result<PathBuf, String> {
         self.text()?;
         Ok(self.as_text().unwrap_or_default().into())
+    }
+
+    pub(super) fn path_or_empty(&self) -> Result<Option<PathBuf>, String> {
+        Ok(self.text_or_empty()?.map(PathBuf::from))
+    }
+
+    /// Reads an array of texts, or a single text.
+    pub(super) fn texts(&self, what: &str) -> Result<Vec<&str>, String> {
+        let all: Option<Vec<&str>> = match self {
+            Self::Toml(DeValue::Array(items)) => items.iter().map(|item| item.get_ref().as_str()).collect(),
+            _ => self.as_text().map(|text| vec![text]),
+        };
+        all.ok_or_else(|| self.must_be(what))
+    }
+
+    /// Reads a list of words: an array in TOML, or text with commas.
+    pub(super) fn list(&self) -> Result<Vec<String>, String> {
+        let words = self.texts("a list of texts")?.into_iter().flat_map(lenient::list);
+        Ok(words.filter(|word| !word.is_empty()).map(str::to_owned).collect())
     }
 
     pub(super) fn number<T: Copy + TryFrom<i128> + TryInto<i128>>(&self, min: T, max: T) -> Result<T, String> {
@@ -75,9 +94,10 @@ impl RawValue<'_> {
     }
 
     pub(super) fn word<T: Copy>(&self, words: &[(&str, T)]) -> Result<T, String> {
-        let text = self.as_text().map(|text| lenient::normalize_dashes(text).to_lowercase().replace('_', "-"));
+        let plain = |text: &str| lenient::normalize_dashes(text).to_lowercase().replace('_', "-");
+        let text = self.as_text().map(plain);
         let text = text.as_deref();
-        if let Some((_, value)) = words.iter().find(|(word, _)| Some(*word) == text) {
+        if let Some((_, value)) = words.iter().find(|(word, _)| Some(&*plain(word)) == text) {
             return Ok(*value);
         }
         let all = words.iter().map(|(word, _)| format!("\"{word}\"")).collect::<Vec<_>>().join(" or ");
@@ -114,12 +134,8 @@ impl RawValue<'_> {
 
     /// Reads a list: an array in TOML, or text with commas.
     pub(super) fn addresses(&self) -> Result<Vec<HostPort>, String> {
-        let all: Option<Vec<&str>> = match self {
-            Self::Toml(DeValue::Array(items)) => items.iter().map(|item| item.get_ref().as_str()).collect(),
-            _ => self.as_text().map(|text| vec![text]),
-        };
         let what = "a list of addresses with ports, like [\"broker-1:9192\", \"broker-2:9192\"]";
-        let all = all.ok_or_else(|| self.must_be(what))?;
+        let all = self.texts(what)?;
         let address = |item: &str| {
             lenient::address(item).map_err(|cause| {
                 let cause = cause.or_else(|| lenient::describe_confusable(item));

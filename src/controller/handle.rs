@@ -17,12 +17,14 @@ use tokio::time::Instant;
 use crate::cluster::{Changed, calls};
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, Term, TopicId};
 use crate::log::Log;
+use crate::machine::access::{Client, Operation, ResourceType};
 use crate::machine::controller::{Controller, Record, record};
-use crate::machine::groups::{KnownTopic, Topics};
+use crate::machine::groups::{KnownTopic, Topics, Viewer};
 use crate::machine::topic_config::{BrokerValues, TopicConfig, Values};
 use crate::protocol::batch::HEADER_BYTES;
 use crate::protocol::value::Text;
 use crate::raft::group::Proposed;
+use crate::raft::liveness::SUSPECT_AFTER;
 use crate::raft::reserve::{Purpose, reserve};
 use crate::raft::transport::link::Link;
 use crate::raft::{AppliedState, Command, Group, Node, Observer, ProposeError};
@@ -311,7 +313,7 @@ impl ControllerHandle {
     }
 
     /// Waits until this broker has applied the controller's log up to `index`. Returns whether it has.
-    async fn wait_applied(&self, index: RaftIndex) -> bool {
+    pub async fn wait_applied(&self, index: RaftIndex) -> bool {
         let mut applied = self.wake.applied.subscribe();
         let wait = applied.wait_for(|applied| *applied >= index.0);
         matches!(tokio::time::timeout(CATCH_UP_PATIENCE, wait).await, Ok(Ok(_)))
@@ -327,6 +329,25 @@ impl ControllerHandle {
             Ok(Some(newest)) => self.wait_applied(newest).await,
             Ok(None) | Err(_) => false,
         }
+    }
+
+    /// Waits until each broker that this one hears has applied all that this one has.
+    ///
+    /// # Errors
+    /// A broker that is heard, and has not come so far in time.
+    pub async fn await_everywhere(&self) -> Result<(), BrokerId> {
+        let (node, index, deadline) = (self.node(), self.applied(), Instant::now() + COMMIT_PATIENCE);
+        let waits = node.peers().addresses().into_iter().map(|(broker, _)| async move {
+            while let Some(link) = node.peers().link(broker).filter(|_| !node.is_silent_for(broker, SUSPECT_AFTER)) {
+                match calls::await_applied(&link, index).await {
+                    Ok(true) => break,
+                    _ if Instant::now() >= deadline => return Err(broker),
+                    _ => tokio::time::sleep(AGAIN_AFTER).await,
+                }
+            }
+            Ok(())
+        });
+        futures::future::join_all(waits).await.into_iter().collect()
     }
 
     /// Like [`Self::catch_up`], but keeps trying as long as a change would: the controller may be between two leaders.
@@ -492,6 +513,14 @@ impl Topics for ControllerHandle {
 
     fn names(&self) -> Vec<Text> {
         self.read(|controller| controller.topics().map(|topic| Text::from(&*topic.name)).collect())
+    }
+
+    fn is_hidden(&self, name: &str, from: &Viewer) -> bool {
+        let client = Client { principal: &from.principal, address: from.address };
+        self.read(|controller| {
+            let access = controller.access();
+            access.is_enforced && !access.acls.allows(client, Operation::Describe, ResourceType::Topic, name)
+        })
     }
 
     fn names_since(&self, version: u64) -> Option<Vec<Text>> {

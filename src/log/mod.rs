@@ -37,6 +37,7 @@ pub mod journal;
 mod log_tests;
 mod name;
 mod partition_log;
+pub mod pooled;
 mod read;
 mod recovery;
 pub mod repair;

@@ -10,6 +10,7 @@
 //! Invariant: the state depends on the applied entries alone, and `restore(snapshot())` equals it. Bytes of commands
 //! and snapshots are stable: numbered tags, a version in front, golden tests.
 
+pub mod access;
 pub mod compaction;
 pub mod controller;
 pub mod groups;

@@ -158,6 +158,14 @@ apis! {
     ListPartitionReassignments = 46: 0..=0, advertised Some(0..=0), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Deletes a group's offsets of topics that it does not read (KIP-496).
     OffsetDelete = 47: 0..=0, advertised Some(0..=0), flexible 32767, max LIST_REQUEST_MAX_BYTES;
+    /// Lists quotas (KIP-546).
+    DescribeClientQuotas = 48: 0..=1, advertised Some(0..=1), flexible 1, max SMALL_REQUEST_MAX_BYTES;
+    /// Sets and removes quotas (KIP-546).
+    AlterClientQuotas = 49: 0..=1, advertised Some(0..=1), flexible 1, max SMALL_REQUEST_MAX_BYTES;
+    /// Lists users with passwords (KIP-554).
+    DescribeUserScramCredentials = 50: 0..=0, advertised Some(0..=0), flexible 0, max SMALL_REQUEST_MAX_BYTES;
+    /// Sets and removes the passwords of users (KIP-554).
+    AlterUserScramCredentials = 51: 0..=0, advertised Some(0..=0), flexible 0, max SMALL_REQUEST_MAX_BYTES;
     /// Describes the replicas of the cluster's metadata (KIP-595).
     DescribeQuorum = 55: 0..=2, advertised Some(0..=2), flexible 0, max LIST_REQUEST_MAX_BYTES;
     /// Changes the levels of features that the whole cluster has (KIP-584).

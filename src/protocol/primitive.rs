@@ -116,6 +116,10 @@ pub trait Source: Sized {
     fn i32(&mut self) -> Result<i32, DecodeError>;
     /// Eight bytes.
     fn i64(&mut self) -> Result<i64, DecodeError>;
+    /// Eight bytes of IEEE 754.
+    fn f64(&mut self) -> Result<f64, DecodeError> {
+        self.i64().map(|bits| f64::from_bits(bits.cast_unsigned()))
+    }
     /// Sixteen bytes, as they are.
     fn uuid(&mut self) -> Result<[u8; 16], DecodeError>;
     /// A string.

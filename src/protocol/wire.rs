@@ -26,6 +26,8 @@ pub trait Wire: Sized {
     fn is_null(&self) -> bool {
         false
     }
+    /// Sets the field `throttle_time_ms`, if that version of the value has one.
+    fn set_throttle(&mut self, _version: i16, _ms: i32) {}
 }
 
 /// A value whose absence has an encoding of its own, so that an `Option` of it stands in messages too.
@@ -157,6 +159,21 @@ impl Wire for u16 {
 
     fn write(&self, writer: &mut Writer, _: WireContext) -> Result<(), EncodeError> {
         writer.i16(self.cast_signed());
+        Ok(())
+    }
+}
+
+impl Wire for f64 {
+    fn min_bytes(_: WireContext) -> usize {
+        8
+    }
+
+    fn read<S: Source>(source: &mut S, _: WireContext) -> Result<Self, DecodeError> {
+        source.f64()
+    }
+
+    fn write(&self, writer: &mut Writer, _: WireContext) -> Result<(), EncodeError> {
+        writer.raw(&self.to_be_bytes());
         Ok(())
     }
 }
@@ -375,6 +392,18 @@ macro_rules! field {
     };
 }
 
+/// [`Wire::set_throttle`], if this is the field for it.
+macro_rules! throttle {
+    (throttle_time_ms $($range:tt)+) => {
+        fn set_throttle(&mut self, version: i16, ms: i32) {
+            if version >= $crate::protocol::wire::versions!($($range)+).0 {
+                self.throttle_time_ms = ms;
+            }
+        }
+    };
+    ($($other:tt)+) => {};
+}
+
 /// Declares requests, responses and the structs in them; see the module's header for the fields.
 macro_rules! message {
     () => {};
@@ -423,6 +452,8 @@ macro_rules! message {
 macro_rules! structure {
     ($name:ident {$( $field:ident : $type:ty [$($range:tt)+] $([$($attribute:tt)+])* , )*}) => {
         impl $crate::protocol::wire::Wire for $name {
+            $($crate::protocol::wire::throttle! { $field $($range)+ })*
+
             fn min_bytes(at: $crate::protocol::primitive::WireContext) -> usize {
                 use $crate::protocol::wire::{field, Field, Wire};
                 let mut bytes = usize::from(at.flexible);
@@ -527,4 +558,4 @@ macro_rules! structure {
     };
 }
 
-pub(crate) use {attribute, field, message, structure, versions};
+pub(crate) use {attribute, field, message, structure, throttle, versions};

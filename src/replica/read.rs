@@ -29,6 +29,8 @@ pub struct ReadLimit {
     pub bytes: usize,
     /// Whether the first batch is returned even if it is larger.
     pub whole_first: bool,
+    /// Whether the caller looks at the bytes, and so gets copies and no views of the files.
+    pub is_copied: bool,
 }
 
 /// Why a read failed.
@@ -88,7 +90,7 @@ impl Replica {
         let log = self.log();
         let mut attempts = 0;
         let fetched = loop {
-            match log.read(offset, limit.bytes, end) {
+            match log.read_as(offset, limit.bytes, end, limit.is_copied) {
                 Err(ReadError::Corrupt(_)) if patience.lasts() && log.mends_damage() => {
                     // This read reports the damage, so that it is mended.
                     drop(copy(log, offset, 1, end).await?);

@@ -5,7 +5,7 @@ use crate::log::{Damage, DamageHandler, directory};
 use crate::machine::partition::PartitionMachine;
 use crate::replica::full_disk_tests::{BATCH_BYTES, Life, config, open};
 
-const ALL: ReadLimit = ReadLimit { bytes: 1 << 20, whole_first: true };
+const ALL: ReadLimit = ReadLimit { bytes: 1 << 20, whole_first: true, is_copied: false };
 
 /// A partition with five batches of one record, and its only file, whose pages are not in memory.
 async fn cold() -> (Life, MemDisk, String) {
@@ -34,8 +34,8 @@ async fn a_read_fetches_from_the_device_what_its_watermarks_and_limit_allow() {
     let (next, bytes) = read(marks, ALL).await;
     assert_eq!(next, 5);
     assert_eq!(read(Watermarks { high_watermark: Offset(4), ..marks }, ALL).await, (4, bytes / 3 * 2));
-    assert_eq!(read(marks, ReadLimit { bytes: 1, whole_first: true }).await, (3, bytes / 3));
-    assert_eq!(read(marks, ReadLimit { bytes: 1, whole_first: false }).await, (0, 0));
+    assert_eq!(read(marks, ReadLimit { bytes: 1, whole_first: true, is_copied: false }).await, (3, bytes / 3));
+    assert_eq!(read(marks, ReadLimit { bytes: 1, whole_first: false, is_copied: false }).await, (0, 0));
 }
 
 struct NeverDone;

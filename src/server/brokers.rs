@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::context::Context;
+use super::session::Session;
+use crate::config::{HostPort, Protocol};
 use crate::ids::{BrokerId, PartitionId, Term};
 use crate::protocol::value::Text;
 
@@ -19,6 +21,29 @@ pub struct BrokerEndpoint {
     pub rack: Option<Text>,
 }
 
+impl Session {
+    /// Returns how this session's client reaches a broker: at its listener of the same name, if it has one.
+    #[must_use]
+    pub fn endpoint(&self, context: &Context, broker: BrokerId) -> Option<BrokerEndpoint> {
+        self.reach(context, context.endpoint(broker)?)
+    }
+
+    /// The same for a broker whose first listener is known.
+    #[must_use]
+    pub fn reach(&self, context: &Context, first: BrokerEndpoint) -> Option<BrokerEndpoint> {
+        let (id, name) = (first.id, &self.listener.config.name);
+        let at = |host: &str, port: u16| BrokerEndpoint { host: host.into(), port: port.into(), ..first.clone() };
+        if id == context.broker {
+            let HostPort { host, port } = &self.listener.advertised;
+            return Some(at(host, *port));
+        }
+        context.controller.read(|controller| match controller.access().listeners.get(&id) {
+            Some(all) => all.iter().find(|listener| listener.name == *name).map(|it| at(&it.host, it.port)),
+            None => (name == Protocol::Plaintext.name()).then(|| first.clone()),
+        })
+    }
+}
+
 impl Context {
     fn here(&self) -> BrokerEndpoint {
         BrokerEndpoint {
@@ -29,7 +54,7 @@ impl Context {
         }
     }
 
-    /// Returns how clients reach a broker, if that is known.
+    /// Returns how clients reach a broker's first listener, if that is known.
     #[must_use]
     pub fn endpoint(&self, broker: BrokerId) -> Option<BrokerEndpoint> {
         if broker == self.broker {

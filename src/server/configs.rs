@@ -5,9 +5,13 @@
 use crate::config::Config;
 use crate::machine::controller::Controller;
 use crate::machine::topic_config::Kind;
+use crate::security::ADMIN;
 
 /// The config for the default number of replicas.
 pub const DEFAULT_REPLICATION: &str = "default.replication.factor";
+
+/// The config with the principals that may do everything, and semicolons between them.
+pub const SUPER_USERS: &str = "super.users";
 
 /// A config that does not change while the broker runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +39,11 @@ pub fn default_replication_factor(controller: &Controller) -> i16 {
 pub fn broker_configs(config: &Config, advertised_host: &str, advertised_port: i32) -> Vec<BrokerConfig> {
     let mut all = fixed_configs(config, advertised_host, advertised_port);
     all.extend(limits(config));
+    if config.security.has_super_user() {
+        let admin = config.security.admin_password.as_ref().map(|_| format!("User:{ADMIN}"));
+        let users = admin.into_iter().chain(config.security.super_users.clone()).collect::<Vec<_>>().join(";");
+        all.push(chosen(SUPER_USERS, Kind::String, users, "Principals that may do everything."));
+    }
     all.sort_by_key(|config| config.name);
     all
 }
@@ -49,12 +58,14 @@ fn given(name: &'static str, kind: Kind, value: &str, doc: &'static str) -> Brok
 
 /// Returns the broker's identity and addresses, and fixed values.
 fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
-    let listener = |host: &str, port: i32| format!("PLAINTEXT://{host}:{port}");
+    let listeners = config.kafka.all_listeners();
+    let advertised = listeners.iter().skip(1).map(|it| format!(",{}://{}", it.name, it.advertised(it.listen.port)));
+    let advertised = format!("{}://{host}:{port}{}", listeners[0].name, advertised.collect::<String>());
     let data_dir = config.broker.data_dir.display().to_string();
-    let listen = listener(&config.kafka.listen.host, i32::from(config.kafka.listen.port));
+    let listen = listeners.iter().map(|it| format!("{}://{}", it.name, it.listen)).collect::<Vec<_>>().join(",");
     let id = config.broker.id.to_string();
     vec![
-        chosen("advertised.listeners", Kind::List, listener(host, port), "Where clients reach this broker."),
+        chosen("advertised.listeners", Kind::List, advertised, "Where clients reach this broker."),
         chosen("broker.id", Kind::Int, id.clone(), "This broker's id."),
         given("delete.topic.enable", Kind::Boolean, "true", "Topics can be deleted."),
         given(

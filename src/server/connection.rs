@@ -20,11 +20,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
+use super::admission::Admitted;
 use super::context::Context;
 use super::dispatch::{self, Peer};
 use super::handlers::batch_sampler::BatchSampler;
 use super::memory::MemoryPermit;
-use super::reply::{ConnectionError, Reply, Slot};
+use super::reply::{ConnectionError, Reply, Slot, other_protocol};
+use super::session::Session;
+use super::sign_in::SignIn;
 use super::stop::Stop;
 use crate::net::{Connection, Reader, Writer};
 use crate::protocol::api::ApiKey;
@@ -54,22 +57,6 @@ const READ_AHEAD_BYTES_MAX: usize = 256 << 10;
 /// Slices given to one vectored write.
 const SLICES_PER_WRITE: usize = 64;
 
-/// Returns what to log if a connection begins with TLS or HTTP, sent here by mistake. No frame has such a size.
-fn other_protocol(front: [u8; FRONT_BYTES]) -> Option<&'static str> {
-    const METHODS: [&[u8]; 9] =
-        [b"GET ", b"HEAD ", b"POST ", b"PUT ", b"PATCH", b"DELETE", b"OPTION", b"CONN", b"PRI * "];
-    match front {
-        // A handshake record of TLS 1.0 or later.
-        [0x16, 3, ..] => Some(
-            "a TLS handshake came, and this port speaks Kafka's protocol without TLS: the client needs security.protocol=PLAINTEXT",
-        ),
-        front if METHODS.iter().any(|method| front.starts_with(method)) => Some(
-            "an HTTP request came, and this port is for Kafka's clients: metrics and probes are on the admin port (admin.listen)",
-        ),
-        _ => None,
-    }
-}
-
 /// A reply's slot with the memory that its request holds.
 struct Queued {
     slot: Slot,
@@ -83,7 +70,8 @@ struct Queued {
 ///
 /// # Errors
 /// Why the connection ended, unless the peer just closed it.
-pub async fn serve(context: Arc<Context>, connection: Connection, stop: &Stop) -> Result<(), ConnectionError> {
+pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop) -> Result<(), ConnectionError> {
+    let Admitted { connection, session, sign_in } = admitted;
     let Connection { reader, writer, peer, .. } = connection;
     let (slots, queue) = mpsc::channel(REPLIES_WAITING_MAX);
     // Turns true when the peer has gone or the broker stops: waiting fetches then answer with what they have.
@@ -92,11 +80,12 @@ pub async fn serve(context: Arc<Context>, connection: Connection, stop: &Stop) -
         address: peer,
         connection: context.transactions.number_connection(),
         closed,
+        session,
         samples: BatchSampler::default(),
     };
     let mut frames = Frames::new(reader);
     let reading = async {
-        let outcome = read_requests(&context, &peer, &mut frames, &slots, stop).await;
+        let outcome = read_requests(&context, &peer, sign_in, &mut frames, &slots, stop).await;
         drop(slots);
         closing.send_replace(true);
         outcome
@@ -117,6 +106,7 @@ pub async fn serve(context: Arc<Context>, connection: Connection, stop: &Stop) -
 async fn read_requests(
     context: &Arc<Context>,
     peer: &Peer,
+    mut sign_in: SignIn,
     frames: &mut Frames,
     slots: &mpsc::Sender<Queued>,
     stop: &Stop,
@@ -127,13 +117,15 @@ async fn read_requests(
     while !stop.has_begun() {
         let next = tokio::select! {
             biased;
-            next = frames.next(context) => next?,
+            next = frames.next(context, &peer.session) => next?,
             () = &mut stopped => None,
         };
         let Some((frame, mut memory)) = next else { break };
         let api_key = i16::from_be_bytes(*frame.first_chunk().expect("no request is shorter"));
         let read_at = Instant::now();
-        let slot = dispatch::dispatch(context, peer, frame, &mut memory).await?;
+        let slot = dispatch::dispatch(context, peer, &mut sign_in, frame, &mut memory).await?;
+        // What the client has sent behind a request that ends its connection is not carried out.
+        let is_last = matches!(slot, Slot::Ready(Reply::Last(_)));
         if let Slot::Ready(_) = slot {
             context.metrics.answered(api_key, read_at.elapsed());
         }
@@ -143,7 +135,7 @@ async fn read_requests(
         };
         // The writer has ended if the peer stopped reading or a reply closed the connection.
         let queued = Queued { slot, api_key, read_at, _memory: memory, _waiting: waiting };
-        if slots.send(queued).await.is_err() {
+        if slots.send(queued).await.is_err() || is_last {
             break;
         }
     }
@@ -181,13 +173,22 @@ impl Frames {
     }
 
     /// Returns the next frame without its size, and the memory that it holds; `None` if the peer closed the connection.
-    async fn next(&mut self, context: &Context) -> Result<Option<(Bytes, MemoryPermit)>, ConnectionError> {
+    async fn next(
+        &mut self,
+        context: &Context,
+        session: &Session,
+    ) -> Result<Option<(Bytes, MemoryPermit)>, ConnectionError> {
         if self.buffer.is_empty() {
             let read = self.first_bytes(context.limits.idle).await?;
             if read == 0 {
                 return Ok(None);
             }
             context.metrics.received(read);
+        }
+        session.take_over_debt(context, &self.buffer);
+        // After the first bytes, since a waiting fetch may use up a quota meanwhile; before any memory is taken.
+        while let Some(time) = session.muted_for() {
+            tokio::time::sleep(time).await;
         }
         let (limit, began, progress) = (context.limits.frame, Instant::now(), Progress::default());
         let frame = self.frame(context, &progress);
@@ -250,7 +251,7 @@ impl Frames {
         let front = self.buffer.first_chunk().expect("the loop has read this much");
         let size = frame::request_size(*front, context.limits.request_bytes);
         let whole = SIZE_BYTES
-            + size.map_err(|error| other_protocol(*front).map_or_else(|| error.into(), ConnectionError::Foreign))?;
+            + size.map_err(|error| other_protocol(front).map_or_else(|| error.into(), ConnectionError::Foreign))?;
         let (mut memory, mut granted) = (MemoryPermit::default(), 0);
         while granted < whole || self.buffer.len() < whole {
             // At most twice what has arrived, so that a frame that is announced and never sent costs little.
@@ -325,7 +326,8 @@ async fn write_replies(
             break;
         }
     }
-    Ok(writer.shutdown().await?)
+    // The end of TLS is a message, which a peer may leave unread.
+    Ok(tokio::time::timeout(context.limits.frame, writer.shutdown()).await.unwrap_or(Ok(()))?)
 }
 
 /// Writes all slices with as few system calls as possible. The peer must read some of them within each idle time.
@@ -356,7 +358,13 @@ async fn write_all(context: &Context, writer: &mut Writer, slices: Vec<Bytes>) -
         }
         skip += written;
     }
-    Ok(())
+    // TLS may keep the last bytes back.
+    match poll_immediate(writer.flush()).await {
+        Some(flushed) => Ok(flushed?),
+        None => Ok(tokio::time::timeout(patience, writer.flush())
+            .await
+            .map_err(|_| ConnectionError::Unread(patience))??),
+    }
 }
 
 #[cfg(test)]
@@ -365,7 +373,7 @@ mod tests {
 
     #[test]
     fn other_protocols_are_named_and_none_of_them_is_a_frame() {
-        let said = |front: &[u8; FRONT_BYTES]| other_protocol(*front).unwrap_or("a frame");
+        let said = |front: &[u8; FRONT_BYTES]| other_protocol(front).unwrap_or("a frame");
         for (front, what) in [
             (b"GET / ", "an HTTP request"),
             (b"PRI * ", "an HTTP request"),

@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 
 use super::configs::BrokerConfig;
 use super::handlers::fetch_session::Sessions;
+use super::listener::OpenListener;
 use super::log_limiter::LogLimiter;
 use super::memory::RequestMemory;
 use super::throttle::Throttle;
@@ -23,6 +24,7 @@ use crate::metrics::Metrics;
 use crate::net::BoxFuture;
 use crate::raft::Node;
 use crate::replica::ReplicaSet;
+use crate::security::Security;
 use crate::sync::Mutex;
 
 /// The listener's limits.
@@ -90,6 +92,10 @@ pub struct Context {
     pub advertised_host: String,
     /// The port that clients are told to connect to.
     pub advertised_port: i32,
+    /// This broker's listeners; the host and port above are those of the first.
+    pub listeners: Vec<Arc<OpenListener>>,
+    /// What tells who a client is.
+    pub security: Arc<Security>,
     /// The rack that clients are told for this broker.
     pub rack: Option<String>,
     /// The cluster's controller.

@@ -1,16 +1,24 @@
 //! From a frame to its handler: what all requests have in common, then one exhaustive match.
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task;
 
 use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::call::{Call, reply};
 use super::context::Context;
-use super::handlers;
+use super::handlers::{
+    self, alter_user_scram_credentials as alter_users, describe_user_scram_credentials as describe_users, join_group,
+    sync_group,
+};
 use super::memory::MemoryPermit;
 use super::reply::{ConnectionError, Slot};
+use super::session::Session;
+use super::sign_in::SignIn;
 use crate::protocol::api::ApiKey;
 use crate::protocol::frame::decode_request;
 use crate::protocol::header::{HeaderError, RequestHeader};
@@ -24,6 +32,8 @@ pub struct Peer {
     pub connection: u64,
     /// Turns true when it has gone or the broker stops: waiting requests then answer at once.
     pub closed: watch::Receiver<bool>,
+    /// Its listener, and who it is.
+    pub session: Arc<Session>,
     /// Chooses the compressed batches that are checked.
     pub samples: handlers::batch_sampler::BatchSampler,
 }
@@ -32,9 +42,10 @@ pub struct Peer {
 ///
 /// # Errors
 /// If the request cannot be understood: the caller closes the connection, as Kafka does.
-pub async fn dispatch(
+pub(super) async fn dispatch(
     context: &Arc<Context>,
     peer: &Peer,
+    sign_in: &mut SignIn,
     frame: Bytes,
     memory: &mut MemoryPermit,
 ) -> Result<Slot, ConnectionError> {
@@ -47,7 +58,10 @@ pub async fn dispatch(
         Err(error) => return Err(error.into()),
     };
     context.metrics.request(header.api.key());
-    let call = Call { context: Arc::clone(context), header, peer: peer.address, connection: peer.connection };
+    let call = Call::new(context, header, (peer.address, peer.connection), &peer.session);
+    if sign_in.takes(call.header.api) {
+        return Box::pin(sign_in.handle(&call, body)).await.map(Slot::Ready);
+    }
     if !matches!(call.header.api, ApiKey::Produce | ApiKey::Fetch) {
         context.request_memory.grow_for_lists(memory, body.len()).await?;
     }
@@ -64,14 +78,12 @@ async fn handle(call: &Call, peer: &Peer, body: Bytes, memory: &mut MemoryPermit
         ApiKey::OffsetFetch => answer(call, body, handlers::offset_fetch::handle).await,
         ApiKey::FindCoordinator => answer(call, body, handlers::find_coordinator::handle).await,
         ApiKey::JoinGroup => {
-            answer(call, body, async |call: &Call, request| handlers::join_group::handle(call, request, memory).await)
-                .await
+            answer(call, body, async |call: &Call, it| join_group::handle(call, it, memory).await).await
         }
         ApiKey::Heartbeat => answer(call, body, handlers::heartbeat::handle).await,
         ApiKey::LeaveGroup => answer(call, body, handlers::leave_group::handle).await,
         ApiKey::SyncGroup => {
-            answer(call, body, async |call: &Call, request| handlers::sync_group::handle(call, request, memory).await)
-                .await
+            answer(call, body, async |call: &Call, it| sync_group::handle(call, it, memory).await).await
         }
         ApiKey::DescribeGroups => answer(call, body, handlers::describe_groups::handle).await,
         ApiKey::ListGroups => answer(call, body, handlers::list_groups::handle).await,
@@ -109,6 +121,10 @@ async fn handle(call: &Call, peer: &Peer, body: Bytes, memory: &mut MemoryPermit
         ApiKey::UnregisterBroker => answer(call, body, handlers::unregister_broker::handle).await,
         ApiKey::UpdateFeatures => answer(call, body, handlers::update_features::handle).await,
         ApiKey::DescribeCluster => answer(call, body, handlers::describe_cluster::handle).await,
+        ApiKey::DescribeClientQuotas => answer(call, body, handlers::describe_client_quotas::handle).await,
+        ApiKey::AlterClientQuotas => answer(call, body, handlers::alter_client_quotas::handle).await,
+        ApiKey::DescribeUserScramCredentials => answer(call, body, describe_users::handle).await,
+        ApiKey::AlterUserScramCredentials => answer(call, body, alter_users::handle).await,
         ApiKey::DescribeQuorum => answer(call, body, handlers::describe_quorum::handle).await,
         ApiKey::ConsumerGroupHeartbeat => {
             let handle =
@@ -125,7 +141,16 @@ async fn answer<R: Request>(
     body: Bytes,
     handler: impl AsyncFnOnce(&Call, R) -> R::Response,
 ) -> Result<Slot, ConnectionError> {
-    let request = decode_request::<R>(body, call.version())?;
-    let response = handler(call, request).await;
-    Ok(Slot::Ready(call.reply(&response)))
+    let mut handling = pin!(async move {
+        let request = decode_request::<R>(body, call.version())?;
+        let response = handler(call, request).await;
+        Ok(Slot::Ready(call.respond(response)))
+    });
+    poll_fn(|task| poll_apart(handling.as_mut(), task)).await
+}
+
+/// Keeps a handler's code out of its caller. With all of them in one function, the optimiser takes many minutes for it.
+#[inline(never)]
+fn poll_apart<F: Future>(handling: Pin<&mut F>, task: &mut task::Context<'_>) -> task::Poll<F::Output> {
+    handling.poll(task)
 }

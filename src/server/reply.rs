@@ -24,6 +24,17 @@ pub enum Reply {
     Close,
 }
 
+impl Reply {
+    /// The same reply, after which the connection is closed.
+    #[must_use]
+    pub fn last(self) -> Self {
+        match self {
+            Self::Frame(frame) | Self::Last(frame) => Self::Last(frame),
+            Self::Nothing | Self::Close => Self::Close,
+        }
+    }
+}
+
 /// A reply that is ready now or later.
 pub enum Slot {
     /// Ready.
@@ -51,6 +62,12 @@ pub enum ConnectionError {
     /// The client speaks another protocol.
     #[error("{0}")]
     Foreign(&'static str),
+    /// The client does not get in: why.
+    #[error("{0}")]
+    Refused(String),
+    /// The client has not signed in again in time.
+    #[error("its session is over: a token has expired, or security.session_seconds have passed")]
+    SessionOver,
     /// The header cannot be understood.
     #[error(transparent)]
     Header(#[from] HeaderError),
@@ -84,9 +101,24 @@ pub enum ConnectionError {
 }
 
 impl ConnectionError {
-    /// Whether the client speaks a protocol or a version that this broker lacks, so that each new connection fails too.
+    /// Whether each new connection of the client fails too: it speaks what this broker lacks, or does not get in.
     #[must_use]
     pub const fn is_incompatible(&self) -> bool {
-        matches!(self, Self::Foreign(_) | Self::Header(HeaderError::Version { .. }))
+        matches!(self, Self::Foreign(_) | Self::Refused(_) | Self::Header(HeaderError::Version { .. }))
+    }
+}
+
+/// Returns what to log if a connection begins with TLS or HTTP, sent here by mistake. No frame has such a size.
+pub(super) fn other_protocol(front: &[u8]) -> Option<&'static str> {
+    const METHODS: [&[u8]; 9] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"PATC", b"DELE", b"OPTI", b"CONN", b"PRI "];
+    match front {
+        // A handshake record of TLS 1.0 or later.
+        [0x16, 3, ..] => Some(
+            "a TLS handshake came, and this port speaks Kafka's protocol without TLS: the client needs security.protocol=PLAINTEXT or SASL_PLAINTEXT",
+        ),
+        front if METHODS.iter().any(|method| front.starts_with(method)) => Some(
+            "an HTTP request came, and this port is for Kafka's clients: metrics and probes are on the admin port (admin.listen)",
+        ),
+        _ => None,
     }
 }

@@ -38,13 +38,13 @@ fn features_are_told_as_the_version_can_tell_them() {
     assert_eq!(told(2), (vec![], vec![], -1), "there is no place for them");
     let (level, transaction) = ("ottla.version".to_owned(), "transaction.version".to_owned());
     let turned_on =
-        vec![(group.clone(), 1..=1), (metadata.clone(), 33..=33), (level.clone(), 3..=3), (transaction.clone(), 2..=2)];
+        vec![(group.clone(), 1..=1), (metadata.clone(), 33..=33), (level.clone(), 4..=4), (transaction.clone(), 2..=2)];
     assert_eq!(
         told(3),
-        (vec![(metadata.clone(), 7..=33), (level.clone(), 1..=3)], turned_on.clone(), 4),
+        (vec![(metadata.clone(), 7..=33), (level.clone(), 1..=4)], turned_on.clone(), 5),
         "old clients fail on a level of 0"
     );
-    assert_eq!(told(4), (vec![(group, 0..=1), (metadata, 7..=33), (level, 1..=3), (transaction, 0..=2)], turned_on, 4));
+    assert_eq!(told(4), (vec![(group, 0..=1), (metadata, 7..=33), (level, 1..=4), (transaction, 0..=2)], turned_on, 5));
 }
 
 #[test]
@@ -88,6 +88,21 @@ fn every<R: Request>(client: &mut Client, request: impl Fn(i16) -> R) {
 }
 
 #[test]
+fn every_version_of_the_apis_for_security_is_answered() {
+    let server = Server::start();
+    let mut client = server.connect();
+    every(&mut client, |_| SaslHandshakeRequest::default());
+    every(&mut client, |_| SaslAuthenticateRequest::default());
+    every(&mut client, |_| DescribeAclsRequest::default());
+    every(&mut client, |_| CreateAclsRequest::default());
+    every(&mut client, |_| DeleteAclsRequest::default());
+    every(&mut client, |_| DescribeClientQuotasRequest::default());
+    every(&mut client, |_| AlterClientQuotasRequest::default());
+    every(&mut client, |_| DescribeUserScramCredentialsRequest::default());
+    every(&mut client, |_| AlterUserScramCredentialsRequest::default());
+}
+
+#[test]
 fn every_version_of_every_api_is_answered() {
     let server = Server::start();
     let mut client = server.connect();
@@ -98,11 +113,6 @@ fn every_version_of_every_api_is_answered() {
     every(&mut client, |_| FindCoordinatorRequest::default());
     every(&mut client, |_| InitProducerIdRequest::default());
     every(&mut client, |_| DescribeClusterRequest::default());
-    every(&mut client, |_| SaslHandshakeRequest::default());
-    every(&mut client, |_| SaslAuthenticateRequest::default());
-    every(&mut client, |_| DescribeAclsRequest::default());
-    every(&mut client, |_| CreateAclsRequest::default());
-    every(&mut client, |_| DeleteAclsRequest::default());
     let metadata = DescribeQuorumRequestTopic {
         topic_name: "__cluster_metadata".into(),
         partitions: vec![DescribeQuorumRequestPartition { partition_index: 0 }],

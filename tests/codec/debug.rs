@@ -11,8 +11,8 @@ const NEWER_FIELDS: &[(&str, &str)] = &[
     ("TxnOffsetCommit", "topic_id"),
     ("WriteTxnMarkersRequest", "transaction_version"),
 ];
-/// A field that Kafka has renamed since, and its old name.
-const RENAMED: (&str, &str) = ("generation_id_or_member_epoch", "generation_id");
+/// Fields with another name in the other codec: Kafka has renamed the first since, and the second is a keyword.
+const RENAMED: &[(&str, &str)] = &[("generation_id_or_member_epoch", "generation_id"), ("match_name", "_match")];
 
 /// A printed value. Wrappers of one value (`Some(x)`, newtypes) are that value.
 #[derive(Debug, PartialEq)]
@@ -33,7 +33,8 @@ impl Value {
                 let is_newer =
                     |name: &str| NEWER_FIELDS.iter().any(|(of, field)| what.starts_with(of) && name == *field);
                 for (name, value) in ours.iter().filter(|(name, _)| !is_newer(name)) {
-                    let said = theirs.get(name).or_else(|| theirs.get(RENAMED.1).filter(|_| name == RENAMED.0));
+                    let said =
+                        theirs.get(name).or_else(|| theirs.get(RENAMED.iter().find(|(ours, _)| name == ours)?.1));
                     let said = said.unwrap_or_else(|| panic!("{what}: they have no field {name}"));
                     value.assert_said_by(said, &format!("{what}, {name}"));
                 }

@@ -71,6 +71,16 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         ApiKey::CreateAcls => both::<CreateAclsRequest, CreateAclsResponse>(visit, version),
         ApiKey::DeleteAcls => both::<DeleteAclsRequest, DeleteAclsResponse>(visit, version),
         ApiKey::DescribeAcls => both::<DescribeAclsRequest, DescribeAclsResponse>(visit, version),
+        ApiKey::DescribeClientQuotas => {
+            both::<DescribeClientQuotasRequest, DescribeClientQuotasResponse>(visit, version)
+        }
+        ApiKey::AlterClientQuotas => both::<AlterClientQuotasRequest, AlterClientQuotasResponse>(visit, version),
+        ApiKey::DescribeUserScramCredentials => {
+            both::<DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse>(visit, version)
+        }
+        ApiKey::AlterUserScramCredentials => {
+            both::<AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse>(visit, version)
+        }
         ApiKey::SaslAuthenticate => both::<SaslAuthenticateRequest, SaslAuthenticateResponse>(visit, version),
         ApiKey::SaslHandshake => both::<SaslHandshakeRequest, SaslHandshakeResponse>(visit, version),
         ApiKey::AddPartitionsToTxn => both::<AddPartitionsToTxnRequest, AddPartitionsToTxnResponse>(visit, version),

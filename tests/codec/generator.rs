@@ -59,6 +59,11 @@ impl Source for Generator {
         Ok(self.integer())
     }
 
+    /// Never NaN, with which a message would not equal itself.
+    fn f64(&mut self) -> Result<f64, DecodeError> {
+        Ok(f64::from(self.i32()?) / 7.0)
+    }
+
     fn uuid(&mut self) -> Result<[u8; 16], DecodeError> {
         let (high, low) = (self.next(), self.next());
         Ok(((u128::from(high) << 64) | u128::from(low)).to_be_bytes())

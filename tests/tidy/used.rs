@@ -9,8 +9,14 @@ use super::code::{Source, words};
 /// Files that only show the configuration to clients. A key must be read elsewhere, too.
 const SHOWN_PLACES: &[&str] = &["config/", "server/configs.rs", "cli/config.rs"];
 /// Keys that a method of the configuration reads, and that method, whose callers count.
-const READ_THROUGH: &[(&str, &str)] =
-    &[("kafka.advertise", "kafka.advertised"), ("cluster.advertise", "cluster.advertised")];
+const READ_THROUGH: &[(&str, &str)] = &[
+    ("kafka.listen", "kafka.all_listeners"),
+    ("kafka.advertise", "kafka.all_listeners"),
+    ("kafka.protocol", "kafka.all_listeners"),
+    ("kafka.client_certificates", "kafka.all_listeners"),
+    ("cluster.advertise", "cluster.advertised"),
+    ("cluster.tls", "config.peer_tls"),
+];
 const METRICS: &str = "metrics.rs";
 
 /// The code that ships in all files outside of `places`, with each chain of calls on one line.

@@ -23,6 +23,7 @@ use crate::log::disk::{Disk, Lane, Open};
 use crate::log::journal::Journal;
 use crate::log::{Log, LogConfig, LogError, OpenAfter, Recovered};
 use crate::machine::Machine;
+use crate::machine::access::Change;
 use crate::machine::controller::brokers::FOUNDER;
 use crate::machine::controller::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::machine::controller::{Controller, DirectoryId, Level, Record};
@@ -178,12 +179,12 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
     if has_others {
         return Ok(handle);
     }
-    found(&handle, home).await?;
+    found(&handle, home, config.security.has_super_user()).await?;
     Ok(handle)
 }
 
-/// Creates the cluster, unless it exists.
-async fn found(handle: &ControllerHandle, home: &DataDir) -> Result<(), BrokerError> {
+/// Creates the cluster, unless it exists. If it `is_closed`, ACLs count from its first entry on.
+async fn found(handle: &ControllerHandle, home: &DataDir, is_closed: bool) -> Result<(), BrokerError> {
     let broker = BrokerId(home.identity.broker_id);
     let found = |controller: &Controller| {
         let identity = &home.identity;
@@ -193,6 +194,7 @@ async fn found(handle: &ControllerHandle, home: &DataDir) -> Result<(), BrokerEr
         let level = Level(identity.format_version);
         if !records.is_empty() && level > Level::FIRST {
             records.push(Record::LevelRaised { level });
+            records.extend((is_closed && level >= Level::SECURITY).then_some(Record::Access(Change::Enforced(true))));
         }
         Ok::<_, Infallible>((records, ()))
     };

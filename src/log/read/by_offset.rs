@@ -14,6 +14,7 @@ use crate::log::entry::{Point, RaftEntryKind, kind_of};
 use crate::log::error::{Damage, ReadError};
 use crate::log::index::Gap;
 use crate::log::partition_log::Log;
+use crate::log::pooled;
 use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::{DamagedRange, Seek, Segment};
 
@@ -60,6 +61,20 @@ impl Log {
     /// # Errors
     /// [`ReadError::OutOfRange`] if the offset is not stored or not visible; [`ReadError::Corrupt`] if it is damaged.
     pub fn read(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<Reading, ReadError> {
+        self.read_as(offset, max_bytes, visible_end, false)
+    }
+
+    /// As [`Log::read`]. If `is_copied`, the slices are copies of what is in memory, which the caller may look at.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read_as(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        visible_end: Offset,
+        is_copied: bool,
+    ) -> Result<Reading, ReadError> {
         let mut fetched = Fetched { slices: Vec::new(), bytes: 0, next_offset: offset };
         let mut left = u64::try_from(max_bytes).unwrap_or(u64::MAX);
         for segment in self.segments_from(offset, visible_end)? {
@@ -76,7 +91,10 @@ impl Log {
                 Part::Spans { spans, next_offset } => {
                     for span in &spans {
                         let len = usize::try_from(span.to - span.from).expect("a part of what fits into memory");
-                        fetched.slices.push(segment.file.view(span.from, len)?);
+                        match is_copied {
+                            true => pooled::copy(&*segment.file, span.from, len, &mut fetched.slices)?,
+                            false => fetched.slices.push(segment.file.view(span.from, len)?),
+                        }
                         fetched.bytes += len;
                         left = left.saturating_sub(span.to - span.from);
                     }

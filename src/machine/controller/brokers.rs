@@ -163,6 +163,7 @@ impl Controller {
             self.brokers.len() > 1 && self.partitions_with(broker) == 0 && self.brokers.remove(&broker).is_some();
         if fits {
             self.broker_configs.remove(&broker);
+            self.access.listeners.remove(&broker);
         }
         fits
     }

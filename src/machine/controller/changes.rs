@@ -12,6 +12,7 @@ pub use super::scope::Scope;
 use super::scope::{EVERYTHING, Span, from};
 use super::state::Controller;
 use crate::ids::{PartitionIndex, RaftIndex, TopicId};
+use crate::machine::access;
 
 impl Controller {
     /// Notes what a record changes, while a deleted topic still has its name.
@@ -32,6 +33,12 @@ impl Controller {
             | Record::ReplicasSettled { partition, .. }
             | Record::ReplicaDropped { partition, .. }
             | Record::ReplicaRefounded { partition, .. } => ((*partition, *partition), None),
+            Record::Access(
+                access::Change::Enforced(_) | access::Change::AclAdded(_) | access::Change::AclRemoved(_),
+            ) => {
+                self.changes.rights_changed = at;
+                return;
+            }
             Record::ClusterFounded { .. }
             | Record::BrokerJoined { .. }
             | Record::BrokerDescribed { .. }
@@ -39,6 +46,7 @@ impl Controller {
             | Record::ProducerIdsReserved { .. }
             | Record::BrokerRemoved { .. }
             | Record::BrokerLost { .. }
+            | Record::Access(_)
             | Record::LevelRaised { .. } => return,
         };
         self.changes.note(Change { at, span, topic });
@@ -53,9 +61,13 @@ impl Controller {
         }
     }
 
-    /// The names of topics created, deleted or extended since the entry `index`; none if that is no longer known.
+    /// The names of topics created, deleted or extended since the entry `index`; none if that is no longer known, or if
+    /// clients may see other topics than then.
     #[must_use]
     pub fn topics_changed_since(&self, index: RaftIndex) -> Option<BTreeSet<&str>> {
+        if index < self.changes.rights_changed {
+            return None;
+        }
         Some(self.changes.since(index)?.filter_map(|change| change.topic.as_deref()).collect())
     }
 

@@ -15,8 +15,10 @@ impl Level {
     pub const TRANSACTIONS: Self = Self(2);
     /// Adds compaction.
     pub const COMPACTION: Self = Self(3);
+    /// Adds users, ACLs, quotas and listeners to the controller's state.
+    pub const SECURITY: Self = Self(4);
     /// The highest level that this version knows. A build for tests knows one more, as a later version will.
-    pub const NEWEST: Self = Self(Self::COMPACTION.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
+    pub const NEWEST: Self = Self(Self::SECURITY.0 + if cfg!(feature = "next-level") { 1 } else { 0 });
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         match from.u64("cluster level")?.try_into() {

@@ -22,6 +22,8 @@ pub(super) struct Change {
 pub(super) struct Changes {
     /// Changes up to this entry are no longer known.
     forgotten: RaftIndex,
+    /// The last entry that has changed what clients may do.
+    pub(super) rights_changed: RaftIndex,
     pub(super) latest: VecDeque<Change>,
 }
 
@@ -37,7 +39,7 @@ impl Eq for Changes {}
 impl Changes {
     /// No changes yet: the state was restored from a snapshot.
     pub(super) fn after(version: RaftIndex) -> Self {
-        Self { forgotten: version, latest: VecDeque::new() }
+        Self { forgotten: version, ..Self::default() }
     }
 
     pub(super) fn note(&mut self, change: Change) {

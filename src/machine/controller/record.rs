@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::level::Level;
 use crate::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, TopicId};
+use crate::machine::access;
 use crate::machine::state_codec::{Reader, StateError, Writer};
 use crate::machine::topic_config::Values;
 
@@ -30,6 +31,8 @@ const REPLICA_DROPPED: u8 = 15;
 const BROKER_REMOVED: u8 = 16;
 /// Of level 2. Records that are added later belong to level 2 or above.
 const LEVEL_RAISED: u8 = 17;
+/// Of level 4.
+const ACCESS: u8 = 18;
 
 // Kafka's numbers of resource types; the last is Ottla's own.
 const RESOURCE_TOPIC: u8 = 2;
@@ -203,6 +206,8 @@ pub enum Record {
         /// The replica in its place, on the same broker.
         new: ReplicaId,
     },
+    /// Users, ACLs, quotas or listeners have changed.
+    Access(access::Change),
 }
 
 /// Encodes records as one entry: they take effect together.
@@ -293,6 +298,7 @@ impl Record {
             Self::BrokerRemoved { broker } => write_about_broker(out, BROKER_REMOVED, *broker),
             Self::BrokerLost { broker } => write_about_broker(out, BROKER_LOST, *broker),
             Self::LevelRaised { level } => write_level(out, *level),
+            Self::Access(change) => write_access(out, change),
             Self::ReplicaRefounded { partition, old, new } => {
                 write_swap(out, REPLICA_REFOUNDED, *partition, *old, *new)
             }
@@ -350,6 +356,7 @@ impl Record {
             REPLICA_DROPPED => Self::ReplicaDropped { partition: read_partition(from)?, replica: read_replica(from)? },
             BROKER_REMOVED => Self::BrokerRemoved { broker: BrokerId(from.i32("broker id")?) },
             LEVEL_RAISED => Self::LevelRaised { level: Level::read(from)? },
+            ACCESS => Self::Access(access::Change::read(from)?),
             BROKER_LOST => Self::BrokerLost { broker: BrokerId(from.i32("broker id")?) },
             REPLICA_REFOUNDED => Self::ReplicaRefounded {
                 partition: read_partition(from)?,
@@ -364,6 +371,11 @@ impl Record {
 fn write_level(out: &mut Writer, level: Level) {
     out.u8(LEVEL_RAISED);
     out.u64(level.0.into());
+}
+
+fn write_access(out: &mut Writer, change: &access::Change) {
+    out.u8(ACCESS);
+    change.write(out);
 }
 
 fn write_swap(out: &mut Writer, tag: u8, partition: PartitionId, old: ReplicaId, new: ReplicaId) {

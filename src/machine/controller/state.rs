@@ -11,14 +11,16 @@ use super::recent_changes;
 use super::record::{self, DirectoryId, Endpoints, Record, Resource, Topic};
 use super::scope::Scope;
 use crate::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, TopicId};
+use crate::machine::access::Access;
 use crate::machine::state_codec::{Reader, StateError, Writer};
 use crate::machine::topic_config::Values;
 use crate::machine::{Committed, Machine, MachineError, Payload};
 use crate::sync::order;
 
-/// The snapshot's version in level 1, and the one that adds the level.
+/// The snapshot's version in level 1, the one that adds the level, and the one that adds users, ACLs and quotas.
 pub(super) const SNAPSHOT_VERSION: u8 = 4;
 pub(super) const LEVEL_SNAPSHOT_VERSION: u8 = 5;
+pub(super) const ACCESS_SNAPSHOT_VERSION: u8 = 6;
 
 /// Partitions of all topics together, at most.
 pub const PARTITIONS_MAX: usize = 200_000;
@@ -63,6 +65,7 @@ pub struct Controller {
     /// Partitions whose majority was given up, with the replicas that are left, until they are refounded.
     pub(super) without_majority: BTreeMap<PartitionId, Vec<ReplicaId>>,
     pub(super) level: Level,
+    pub(super) access: Access,
     pub(super) changes: recent_changes::Changes,
 }
 
@@ -165,6 +168,12 @@ impl Controller {
         &self.default_broker_configs
     }
 
+    /// Who may sign in, do what, and how much.
+    #[must_use]
+    pub const fn access(&self) -> &Access {
+        &self.access
+    }
+
     /// Folds in one record of the entry `at`. Returns whether it fitted the state.
     pub(super) fn fold(&mut self, record: Record, at: RaftIndex) -> bool {
         match record {
@@ -218,6 +227,12 @@ impl Controller {
             Record::BrokerRemoved { broker } => self.remove_broker(broker),
             Record::BrokerLost { broker } => self.lose_broker(broker),
             Record::LevelRaised { level } => self.raise_level(level),
+            // The snapshot of a lower level would not hold it.
+            Record::Access(_) if self.level < Level::SECURITY => false,
+            Record::Access(change) => {
+                self.access.apply(change);
+                true
+            }
             Record::ReplicaRefounded { partition, old, new } => self.refound(partition, old, new, at),
         }
     }
@@ -343,7 +358,7 @@ impl Controller {
     }
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
-        let version = from.versions(1..=LEVEL_SNAPSHOT_VERSION)?;
+        let version = from.versions(1..=ACCESS_SNAPSHOT_VERSION)?;
         let mut state = Self::default();
         if version >= 2 {
             state.version = RaftIndex(from.u64("version")?);
@@ -394,23 +409,32 @@ impl Controller {
         }
         state.next_producer_id = ProducerId(from.i64("next producer id")?);
         state.next_incarnation = Incarnation(from.u64("next incarnation")?);
+        state.read_additions(from, version)?;
+        from.end()?;
+        state.changes = recent_changes::Changes::after(state.version);
+        Ok(state)
+    }
+
+    /// Reads what versions from 4 on have at their end.
+    fn read_additions(&mut self, from: &mut Reader<'_>, version: u8) -> Result<(), StateError> {
         let given_up = if version >= 4 { from.count(16, "directories given up")? } else { 0 };
         for _ in 0..given_up {
-            state.given_up.insert(DirectoryId(from.array("directory id")?));
+            self.given_up.insert(DirectoryId(from.array("directory id")?));
         }
         let doomed = if version >= 4 { from.count(24, "partitions without majority")? } else { 0 };
         for _ in 0..doomed {
             let partition = record::read_partition(from)?;
             let left = from.count(record::REPLICA_BYTES, "replicas that are left")?;
             let left: Result<Vec<_>, _> = (0..left).map(|_| record::read_replica(from)).collect();
-            state.without_majority.insert(partition, left?);
+            self.without_majority.insert(partition, left?);
         }
         if version >= LEVEL_SNAPSHOT_VERSION {
-            state.level = Level::read(from)?;
+            self.level = Level::read(from)?;
         }
-        from.end()?;
-        state.changes = recent_changes::Changes::after(state.version);
-        Ok(state)
+        if version >= ACCESS_SNAPSHOT_VERSION {
+            self.access = Access::read(from)?;
+        }
+        Ok(())
     }
 }
 
@@ -434,8 +458,12 @@ impl Machine for Controller {
     }
 
     fn snapshot(&self) -> Bytes {
-        let has_level = self.level > Level::FIRST;
-        let mut out = Writer::tagged(if has_level { LEVEL_SNAPSHOT_VERSION } else { SNAPSHOT_VERSION });
+        let version = match self.level {
+            level if level >= Level::SECURITY => ACCESS_SNAPSHOT_VERSION,
+            level if level > Level::FIRST => LEVEL_SNAPSHOT_VERSION,
+            _ => SNAPSHOT_VERSION,
+        };
+        let mut out = Writer::tagged(version);
         out.u64(self.version.0);
         out.u8(u8::from(self.cluster_id.is_some()));
         if let Some(id) = &self.cluster_id {
@@ -486,8 +514,11 @@ impl Machine for Controller {
             record::write_partition(&mut out, *partition);
             record::write_replicas(&mut out, left);
         }
-        if has_level {
+        if version >= LEVEL_SNAPSHOT_VERSION {
             out.u64(self.level.0.into());
+        }
+        if version >= ACCESS_SNAPSHOT_VERSION {
+            self.access.write(&mut out);
         }
         out.finish()
     }

@@ -31,4 +31,4 @@ pub mod shard;
 
 pub use super::shard::{Moment, Now, Ticket};
 pub use answer::{Answer, Effects};
-pub use setup::{KnownTopic, Limits, Setup, Topics};
+pub use setup::{KnownTopic, Limits, Setup, Topics, Viewer};

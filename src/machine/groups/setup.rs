@@ -1,5 +1,6 @@
 //! What a group coordinator needs besides its records: limits, and the topics of the cluster.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::ids::TopicId;
@@ -20,6 +21,19 @@ pub trait Topics {
     fn names(&self) -> Vec<Text>;
     /// The names of topics that were created, deleted or given more partitions since `version`; `None` if not known.
     fn names_since(&self, version: u64) -> Option<Vec<Text>>;
+    /// Whether ACLs keep a topic from a client. When that changes, so does the version, and the changed names are not known.
+    fn is_hidden(&self, _name: &str, _from: &Viewer) -> bool {
+        false
+    }
+}
+
+/// A client to which ACLs apply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Viewer {
+    /// Its principal.
+    pub principal: Text,
+    /// Its address.
+    pub address: IpAddr,
 }
 
 /// A topic of the cluster.

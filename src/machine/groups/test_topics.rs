@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::setup::{KnownTopic, Topics};
+use super::setup::{KnownTopic, Topics, Viewer};
 use crate::ids::TopicId;
 use crate::protocol::value::Text;
 use crate::sync::Mutex;
@@ -23,6 +23,8 @@ struct State {
     forgotten: usize,
     /// How many names were returned in lists.
     listed: usize,
+    /// Principals, each with a topic that it may not see.
+    hidden: Vec<(&'static str, &'static str)>,
 }
 
 /// The id of a topic that was created for the `made`th time.
@@ -51,6 +53,13 @@ impl TestTopics {
         let mut state = self.state.lock();
         state.changed.push(name.to_owned());
         state.topics.remove(name);
+    }
+
+    pub(super) fn hide(&self, hidden: &[(&'static str, &'static str)]) {
+        let mut state = self.state.lock();
+        state.hidden = hidden.to_vec();
+        state.changed.push(String::new());
+        state.forgotten = state.changed.len();
     }
 
     /// Forgets which topics have changed so far.
@@ -83,6 +92,10 @@ impl Topics for TestTopics {
         let mut state = self.state.lock();
         state.listed += state.topics.len();
         state.topics.keys().map(|name| name.as_str().into()).collect()
+    }
+
+    fn is_hidden(&self, name: &str, from: &Viewer) -> bool {
+        self.state.lock().hidden.iter().any(|(principal, topic)| from.principal == *principal && *topic == name)
     }
 
     fn names_since(&self, version: u64) -> Option<Vec<Text>> {

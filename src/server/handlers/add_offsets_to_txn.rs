@@ -2,6 +2,7 @@
 
 use super::coordinator_topics;
 use crate::ids::ProducerIdentity;
+use crate::machine::access::Operation;
 use crate::machine::controller::names::OFFSETS_TOPIC;
 use crate::machine::transactions::{Join, Partitions};
 use crate::protocol::error_code::ErrorCode;
@@ -19,6 +20,8 @@ pub async fn handle(call: &Call, request: AddOffsetsToTxnRequest) -> AddOffsetsT
 }
 
 async fn add(call: &Call, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    call.check_transaction(Operation::Write, &request.transactional_id)?;
+    call.check_group(Operation::Read, &request.group_id)?;
     // A producer looks for the group's coordinator only after this request.
     coordinator_topics::create(call, OFFSETS_TOPIC).await?;
     let partitions = partition_of_group(call, &request.group_id).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;

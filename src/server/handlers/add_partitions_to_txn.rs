@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{PartitionId, ProducerIdentity};
+use crate::machine::access::Operation;
 use crate::machine::controller::names::{OFFSETS_TOPIC, is_internal};
 use crate::machine::transactions::{Join, Partitions};
 use crate::protocol::error_code::ErrorCode;
@@ -31,6 +32,8 @@ pub async fn handle(call: &Call, request: AddPartitionsToTxnRequest) -> AddParti
             topics: request.v3_and_below_topics,
         };
         response.results_by_topic_v3_and_below = add(call, &only).await;
+    } else if let Err(error_code) = call.check_cluster(Operation::ClusterAction) {
+        return AddPartitionsToTxnResponse { error_code, ..response };
     }
     for transaction in request.transactions {
         let topic_results = add(call, &transaction).await;
@@ -46,18 +49,20 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
     for topic in &asked.topics {
         named.entry(&topic.name).or_default().extend(&topic.partitions);
     }
+    let allowed = authorize(call, &asked.transactional_id, named.keys().copied());
     let look_up = || {
-        named
-            .iter()
-            .flat_map(|(name, indexes)| indexes.iter().map(|index| Ok((find(call, name, *index)?, *name))))
-            .collect::<Vec<Result<_, ErrorCode>>>()
+        let topics = named.iter().zip(&allowed).flat_map(|((name, indexes), allowed)| {
+            indexes.iter().map(move |index| Ok((allowed.and_then(|()| find(call, name, *index))?, *name)))
+        });
+        topics.collect::<Vec<Result<_, ErrorCode>>>()
     };
     let mut found = look_up();
     // A topic may be new to this broker.
     if found.iter().any(Result::is_err) && call.context.controller.catch_up().await {
         found = look_up();
     }
-    let lacking = if found.iter().all(Result::is_ok) {
+    // The last of `allowed` refuses a request without partitions, too.
+    let lacking = if found.iter().all(Result::is_ok) && allowed.iter().all(Result::is_ok) {
         let mut partitions = Partitions::default();
         found.iter().flatten().for_each(|(id, name)| partitions.insert(*id, name));
         let producer = ProducerIdentity::new(asked.producer_id, asked.producer_epoch);
@@ -84,6 +89,15 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
         results_by_partition: indexes.iter().copied().zip(&mut codes).map(result).collect(),
     });
     topics.collect()
+}
+
+/// Whether the client may write to each topic in this transaction; at last, whether it may use the transaction at all.
+fn authorize<'a>(call: &Call, id: &str, topics: impl Iterator<Item = &'a Text>) -> Vec<Result<(), ErrorCode>> {
+    // A request of the later versions was checked as a whole.
+    let is_checked = call.version() >= BATCHED_FROM;
+    let whole = if is_checked { Ok(()) } else { call.check_transaction(Operation::Write, id) };
+    let of_topic = |name: &Text| if is_checked { Ok(()) } else { call.check_topic(Operation::Write, name) };
+    topics.map(|name| whole.and_then(|()| of_topic(name))).chain([whole]).collect()
 }
 
 fn find(call: &Call, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {

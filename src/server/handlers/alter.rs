@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::controller::handle::ChangeError;
+use crate::machine::access::Operation;
 use crate::machine::controller::configs::DRAIN;
 use crate::machine::controller::{Controller, Record, Refusal, Resource};
 use crate::protocol::error_code::ErrorCode;
@@ -21,6 +22,24 @@ pub(super) type Outcome = Result<(), Refused>;
 /// Returns what a client is told of a refused change.
 pub(super) fn refused(refusal: Refusal) -> Refused {
     (error::controller(refusal.kind), refusal.message)
+}
+
+/// Returns what a client is told that lacks a right, or is over its quota; in Kafka's words, which clients show.
+pub(super) fn denied(code: ErrorCode) -> Refused {
+    let why = match code {
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "Cluster authorization failed.",
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => "Transactional Id authorization failed.",
+        other => other.meaning(),
+    };
+    (code, why.to_owned())
+}
+
+/// Checks an operation on the configs of a topic, or else of brokers.
+pub(super) fn check_configs(call: &Call, operation: Operation, resource_type: i8, name: &str) -> Outcome {
+    if resource_type == TOPIC { call.check_topic(operation, name) } else { call.check_cluster(operation) }
+        .map_err(denied)
 }
 
 /// Returns what a client is told of a failed change.
@@ -53,6 +72,18 @@ pub(super) async fn each<R, F: Future<Output = Outcome>>(
     altered
 }
 
+/// Splits the parts of a request into those that go on, and those that are refused.
+pub(super) fn admit<T: Clone>(parts: &[T], check: impl Fn(&T) -> Outcome) -> (Vec<T>, Vec<(T, Refused)>) {
+    let (mut admitted, mut refusals) = (Vec::new(), Vec::new());
+    for part in parts {
+        match check(part) {
+            Ok(()) => admitted.push(part.clone()),
+            Err(why) => refusals.push((part.clone(), why)),
+        }
+    }
+    (admitted, refusals)
+}
+
 /// Returns the resources that are named more than once.
 fn repeated(named: &[(i8, Text)]) -> BTreeSet<(i8, Text)> {
     let mut seen = BTreeSet::new();
@@ -63,8 +94,10 @@ fn repeated(named: &[(i8, Text)]) -> BTreeSet<(i8, Text)> {
 pub(super) fn into_result(call: &Call, outcome: Outcome) -> (ErrorCode, Option<Text>) {
     match outcome {
         Ok(()) => (ErrorCode::NONE, None),
-        Err((code, message)) => {
+        Err((code, mut message)) => {
             call.context.metrics.error(call.header.api.key(), code.0);
+            // It may repeat the client's names, and has to fit a string of the oldest versions.
+            message.truncate(message.floor_char_boundary(16 << 10));
             (code, Some(message.into()))
         }
     }
@@ -83,12 +116,13 @@ pub(super) fn check_names<'a>(names: &[&str], nulls: impl Iterator<Item = &'a st
     }
 }
 
-/// Checks that a resource is of a kind that has configs here. As in Kafka, a broker must be this one. Only `DRAIN` can
-/// be set on others: the controller keeps it, and a broker that is down can be drained too.
+/// Checks that a resource is of a kind that has configs here, and that the client may change them. As in Kafka, a
+/// broker must be this one. Only `DRAIN` can be set on others: the controller keeps it, and a broker that is
+/// down can be drained too.
 pub(super) fn check_resource(call: &Call, resource_type: i8, name: &str, configs: &[&str]) -> Outcome {
     let invalid = |message: String| Err((ErrorCode::INVALID_REQUEST, message));
     let me = call.context.broker.0;
-    match (resource_type, name) {
+    let checked = match (resource_type, name) {
         (TOPIC, _) | (BROKER, "") => Ok(()),
         (BROKER, name) => match name.parse::<i32>() {
             Ok(id) if id == me || !configs.is_empty() && configs.iter().all(|config| *config == DRAIN) => Ok(()),
@@ -96,7 +130,11 @@ pub(super) fn check_resource(call: &Call, resource_type: i8, name: &str, configs
             Err(_) => invalid(format!("Node id must be an integer, but it is: {name}")),
         },
         (other, _) => invalid(format!("Unknown resource type {other}")),
-    }
+    };
+    checked.and_then(|()| check_configs(call, Operation::AlterConfigs, resource_type, name))?;
+    // Draining moves replicas, and so takes the right that a reassignment takes.
+    let drains = resource_type == BROKER && configs.contains(&DRAIN);
+    if drains { check_configs(call, Operation::Alter, resource_type, name) } else { Ok(()) }
 }
 
 /// Changes a resource's configs, or only checks the change.
@@ -109,9 +147,23 @@ pub(super) async fn change(
     let changed = call.context.controller.change(|controller| {
         let resource = controller.find_resource(resource_type, name).map_err(refused)?;
         let records = decide(controller, resource).map_err(refused)?;
-        Ok((if validate_only { Vec::new() } else { records }, ()))
+        let records = if validate_only { Vec::new() } else { records };
+        Ok((records.clone(), records))
     });
-    changed.await.map_err(change_failed)
+    let of = if resource_type == TOPIC { "topic" } else { "broker" };
+    // Only configs that the broker knows get here, and none of those is secret.
+    for record in changed.await.map_err(change_failed)? {
+        match record {
+            Record::ConfigSet { name: key, value, .. } => {
+                call.audit_change(format_args!("set: {key}={value} of {of} {name:?}"))
+            }
+            Record::ConfigRemoved { name: key, .. } => {
+                call.audit_change(format_args!("removed: {key} of {of} {name:?}"))
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

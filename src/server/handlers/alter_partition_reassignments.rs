@@ -1,7 +1,8 @@
 //! AlterPartitionReassignments: moves replicas of partitions to other brokers, or cancels such moves (KIP-455).
 
-use super::alter::{self, change_failed, refused};
+use super::alter::{self, Refused, change_failed, denied, refused};
 use crate::ids::BrokerId;
+use crate::machine::access::Operation;
 use crate::machine::controller::Controller;
 use crate::machine::controller::reassign::ReassignmentRequest;
 use crate::protocol::error_code::ErrorCode;
@@ -19,6 +20,16 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
         allow_replication_factor_change: may_resize,
         ..AlterPartitionReassignmentsResponse::default()
     };
+    if let Err(code) = call.check_cluster(Operation::Alter) {
+        let why = denied(code);
+        let responses = answers(call, request.topics, std::iter::repeat(Err(why.clone())));
+        return AlterPartitionReassignmentsResponse {
+            error_code: code,
+            error_message: Some(why.1.into()),
+            responses,
+            ..Default::default()
+        };
+    }
     if request.topics.is_empty() {
         // Only here does Kafka send an empty message and not null.
         return AlterPartitionReassignmentsResponse {
@@ -41,17 +52,30 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
             return AlterPartitionReassignmentsResponse { error_code, error_message: Some(why.into()), ..empty };
         }
     };
-    let mut outcomes = decided.into_iter();
-    let responses = request.topics.into_iter().map(|topic| {
+    for (ReassignmentRequest { topic, partition, brokers }, _) in wanted.iter().zip(&decided).filter(|it| it.1.is_ok())
+    {
+        call.audit_change(format_args!("replicas of {topic}-{partition}: {brokers:?}"));
+    }
+    let outcomes = decided.into_iter().map(|outcome| outcome.map(drop).map_err(refused));
+    let responses = answers(call, request.topics, outcomes);
+    AlterPartitionReassignmentsResponse { error_code: ErrorCode::NONE, responses, ..empty }
+}
+
+fn answers(
+    call: &Call,
+    topics: Vec<ReassignableTopic>,
+    mut outcomes: impl Iterator<Item = Result<(), Refused>>,
+) -> Vec<ReassignableTopicResponse> {
+    let responses = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
-            let outcome = outcomes.next().map_or(Ok(()), |outcome| outcome.map(drop).map_err(refused));
+            let outcome = outcomes.next().unwrap_or(Ok(()));
             let (error_code, error_message) = alter::into_result(call, outcome);
             ReassignablePartitionResponse { partition_index: partition.partition_index, error_code, error_message }
         });
         let partitions = partitions.collect();
         ReassignableTopicResponse { name: topic.name, partitions }
     });
-    AlterPartitionReassignmentsResponse { error_code: ErrorCode::NONE, responses: responses.collect(), ..empty }
+    responses.collect()
 }
 
 fn wanted(topic: &ReassignableTopic) -> impl Iterator<Item = ReassignmentRequest> {

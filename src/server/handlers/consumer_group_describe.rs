@@ -2,7 +2,8 @@
 
 use std::collections::HashSet;
 
-use super::{group, permissions};
+use super::group;
+use crate::machine::access::{Operation, ResourceType};
 use crate::machine::groups::Answer;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::consumer_group_describe::DescribedGroup;
@@ -18,15 +19,24 @@ pub async fn handle(call: &Call, request: ConsumerGroupDescribeRequest) -> Consu
     for id in request.group_ids.iter().filter(|id| seen.insert(*id)) {
         let mut described = describe(call, id).await;
         if request.include_authorized_operations && !described.error_code.is_error() {
-            described.authorized_operations = permissions::GROUP;
+            described.authorized_operations = call.authorized_operations(ResourceType::Group, id);
         }
         groups.push(described);
     }
+    groups.sort_by_key(|group| group.error_code != ErrorCode::GROUP_AUTHORIZATION_FAILED);
     ConsumerGroupDescribeResponse { groups, ..Default::default() }
+}
+
+fn sees_topics(call: &Call, group: &DescribedGroup) -> bool {
+    let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+    assignments.flat_map(|assignment| &assignment.topic_partitions).all(|topic| call.sees_topic(&topic.topic_name))
 }
 
 async fn describe(call: &Call, id: &Text) -> DescribedGroup {
     let failed = |error_code| DescribedGroup { error_code, group_id: id.clone(), ..Default::default() };
+    if let Err(code) = call.check_group(Operation::Describe, id) {
+        return failed(code);
+    }
     if id.is_empty() {
         return failed(ErrorCode::INVALID_GROUP_ID);
     }
@@ -36,7 +46,15 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
         turn.out.answer(ticket, Answer::DescribedConsumers(described));
     });
     match asked.await {
-        Ok(Answer::DescribedConsumers(described)) => described,
+        Ok(Answer::DescribedConsumers(described)) if !call.is_restricted() || sees_topics(call, &described) => {
+            described
+        }
+        Ok(Answer::DescribedConsumers(_)) => DescribedGroup {
+            error_message: Some(
+                "The group has described topic(s) that the client is not authorized to describe.".into(),
+            ),
+            ..failed(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        },
         Ok(other) => panic!("a describe was told {other:?}"),
         Err(code) => failed(code),
     }

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::group;
-use crate::machine::groups::Answer;
+use crate::machine::access::Operation;
 use crate::machine::groups::consumer::heartbeat::PendingHeartbeat;
 use crate::machine::groups::consumer::record::Partitions;
 use crate::machine::groups::consumer::{Heartbeat, compile};
+use crate::machine::groups::{Answer, Viewer};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::consumer_group_heartbeat::TopicPartitions;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -23,6 +24,11 @@ pub async fn handle(
     request: ConsumerGroupHeartbeatRequest,
     memory: &mut MemoryPermit,
 ) -> ConsumerGroupHeartbeatResponse {
+    let mut topics = request.subscribed_topic_names.iter().flatten();
+    let allowed = call.check_group(Operation::Read, &request.group_id);
+    if let Err(code) = allowed.and_then(|()| topics.try_for_each(|name| call.check_topic(Operation::Describe, name))) {
+        return refused(code, None);
+    }
     let names = [Some(&request.member_id), request.instance_id.as_ref(), request.rack_id.as_ref()];
     if names.into_iter().flatten().any(|name| name.len() > group::NAME_BYTES_MAX) {
         let message = format!("MemberId, InstanceId and RackId may have {} bytes.", group::NAME_BYTES_MAX);
@@ -46,7 +52,14 @@ pub async fn handle(
         drop(held);
     });
     match asked.await {
-        Ok(Answer::Heartbeat(response)) => response,
+        Ok(Answer::Heartbeat(mut response)) => {
+            // The expression may have been matched with the rights of another member.
+            if let Some(assignment) = response.assignment.as_mut().filter(|_| call.is_restricted()) {
+                let name = |it: &TopicPartitions| call.context.controller.topic_name(it.topic_id);
+                assignment.topic_partitions.retain(|it| name(it).is_none_or(|name| call.sees_topic(&name)));
+            }
+            response
+        }
         Ok(other) => panic!("a heartbeat was told {other:?}"),
         Err(code) => refused(code, None),
     }
@@ -54,6 +67,7 @@ pub async fn handle(
 
 fn heartbeat(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Heartbeat {
     let detached = |text: &Option<Text>| text.as_ref().map(Text::detached);
+    let principal = &call.session.principal;
     Heartbeat {
         member_id: request.member_id.detached(),
         epoch: request.member_epoch,
@@ -67,6 +81,7 @@ fn heartbeat(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Heartbeat {
         owned: request.topic_partitions.map(partitions),
         client_id: Text::from(group::truncate_name(call.header.client_id.as_deref().unwrap_or_default())),
         client_host: format!("/{}", call.peer.ip()).into(),
+        viewer: call.is_restricted().then(|| Viewer { principal: principal.name().into(), address: call.peer.ip() }),
     }
 }
 

@@ -1,13 +1,48 @@
-//! CreateAcls: refused, since entries would have no effect: this broker has no authorizer.
+//! CreateAcls. An ACL that exists already is no error.
 
-use super::permissions::no_security;
-use crate::protocol::messages::create_acls::AclCreationResult;
+use super::access::{self, check_name, invalid, too_many};
+use super::alter::{self, Outcome, Refused};
+use crate::machine::access::{Access, Acl, Change, ENTRIES_MAX, Operation, Pattern, Permission, ResourceType};
+use crate::protocol::messages::create_acls::{AclCreation, AclCreationResult};
 use crate::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use crate::server::call::Call;
 
 /// Handles one CreateAcls request.
 pub async fn handle(call: &Call, request: CreateAclsRequest) -> CreateAclsResponse {
-    let (error_code, error_message) = no_security(call);
-    let refused = AclCreationResult { error_code, error_message };
-    CreateAclsResponse { results: vec![refused; request.creations.len()], ..Default::default() }
+    let outcomes = create(call, &request.creations).await.unwrap_or_else(|why| vec![Err(why); request.creations.len()]);
+    let results = outcomes.into_iter().map(|outcome| {
+        let (error_code, message) = alter::into_result(call, outcome);
+        AclCreationResult { error_code, error_message: Some(message.unwrap_or_default()) }
+    });
+    CreateAclsResponse { results: results.collect(), ..Default::default() }
+}
+
+async fn create(call: &Call, creations: &[AclCreation]) -> Result<Vec<Outcome>, Refused> {
+    access::check_for_acls(call, Operation::Alter)?;
+    let wanted: Vec<_> = creations.iter().map(|wire| acl(wire).map_err(invalid)).collect();
+    let decide = |access: &Access| {
+        let new = wanted.iter().flatten().filter(|acl| !access.acls.contains(acl));
+        let changes: Vec<_> = new.cloned().map(Change::AclAdded).collect();
+        if access.acls.count() + changes.len() > ENTRIES_MAX {
+            Err(too_many("ACLs", ENTRIES_MAX))
+        } else {
+            Ok((changes, ()))
+        }
+    };
+    let made = access::change(call, decide).await;
+    Ok(wanted.into_iter().map(|acl| acl.and(made.clone())).collect())
+}
+
+fn acl(wire: &AclCreation) -> Result<Acl, String> {
+    [&wire.resource_name, &wire.principal, &wire.host].into_iter().try_for_each(|name| check_name(name))?;
+    let acl = Acl {
+        resource_type: ResourceType::from_code(wire.resource_type).ok_or("Invalid resourceType UNKNOWN")?,
+        name: wire.resource_name.to_string(),
+        pattern: Pattern::from_code(wire.resource_pattern_type).ok_or("Invalid patternType UNKNOWN")?,
+        principal: wire.principal.to_string(),
+        host: wire.host.to_string(),
+        operation: Operation::from_code(wire.operation).ok_or("Invalid operation UNKNOWN")?,
+        permission: Permission::from_code(wire.permission_type).ok_or("Invalid permissionType UNKNOWN")?,
+    };
+    acl.check().map(|()| acl)
 }

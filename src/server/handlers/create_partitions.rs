@@ -5,19 +5,32 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::alter::{self, change_failed, refused};
+use super::alter::{self, change_failed, denied, refused};
 use super::create_topics::wait_until_served;
 use crate::ids::{BrokerId, TopicId};
+use crate::machine::access::Operation;
 use crate::machine::controller::topics::MorePartitions;
-use crate::machine::controller::{Controller, Record};
+use crate::machine::controller::{Controller, PARTITIONS_PER_REQUEST_MAX, Record};
 use crate::protocol::messages::create_partitions::{CreatePartitionsTopic, CreatePartitionsTopicResult};
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use crate::server::call::Call;
 
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const QUOTA_FROM: i16 = 3;
+
 /// Handles one CreatePartitions request.
 pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let outcomes = add_partitions(call, &request.topics, request.validate_only).await;
+    let admit = |topic: &CreatePartitionsTopic| {
+        call.check_topic(Operation::Alter, &topic.name).map_err(denied)?;
+        let present = call.context.controller.read(|it| it.topic(&topic.name).map(|topic| topic.partitions.len()));
+        let added = present.map_or(0, |present| usize::try_from(topic.count).unwrap_or(0).saturating_sub(present));
+        let is_made = !request.validate_only && added <= PARTITIONS_PER_REQUEST_MAX;
+        call.charge_mutation(if is_made { added } else { 0 }, QUOTA_FROM).map_err(denied)
+    };
+    let (admitted, refusals) = alter::admit(&request.topics, admit);
+    let outcomes =
+        if admitted.is_empty() { Vec::new() } else { add_partitions(call, &admitted, request.validate_only).await };
     if !request.validate_only {
         let ids: Vec<TopicId> = outcomes.iter().flatten().copied().collect();
         wait_until_served(call, &ids, deadline).await;
@@ -25,8 +38,13 @@ pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePart
     // A topic that is named twice is answered once.
     let mut seen = HashSet::new();
     let mut results = Vec::with_capacity(outcomes.len());
-    for (topic, outcome) in request.topics.into_iter().zip(outcomes) {
+    for (topic, outcome) in
+        refusals.into_iter().map(|(topic, why)| (topic, Err(why))).chain(admitted.into_iter().zip(outcomes))
+    {
         if seen.insert(topic.name.clone()) {
+            if outcome.is_ok() && !request.validate_only {
+                call.audit_change(format_args!("topic {} has {} partitions", topic.name, topic.count));
+            }
             let (error_code, error_message) = alter::into_result(call, outcome.map(drop));
             results.push(CreatePartitionsTopicResult { name: topic.name, error_code, error_message });
         }

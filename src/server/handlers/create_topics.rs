@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::alter::{Refused, change_failed, refused};
+use super::alter::{self, Outcome, Refused, change_failed, denied, refused};
 use super::describe_configs;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
+use crate::machine::access::{Operation, Quota, ResourceType};
 use crate::machine::controller::topics::{CreatedTopic, NewTopic, TopicDefaults};
-use crate::machine::controller::{Controller, Record};
+use crate::machine::controller::{Controller, PARTITIONS_PER_REQUEST_MAX, Record};
 use crate::machine::topic_config::Values;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicResult};
@@ -25,14 +26,19 @@ const CONFIGS_SHOWN_MAX: usize = 1000;
 /// The least time for the controller to decide, whatever the client's timeout is. It needs more only without a leader.
 const DECIDE_TIME_MIN: Duration = Duration::from_millis(500);
 
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const QUOTA_FROM: i16 = 6;
+
 /// The outcome for one topic.
 type CreateOutcome = Result<CreatedTopic, Refused>;
 
 /// Handles one CreateTopics request.
 pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let (admitted, refusals) = alter::admit(&request.topics, |topic| admit(call, topic, request.validate_only));
+    let decided_by = deadline.max(Instant::now() + DECIDE_TIME_MIN);
     let made =
-        create(call, &request.topics, request.validate_only, deadline.max(Instant::now() + DECIDE_TIME_MIN)).await;
+        if admitted.is_empty() { Vec::new() } else { create(call, &admitted, request.validate_only, decided_by).await };
     if !request.validate_only {
         let ids = made.iter().flatten().map(id_of).collect::<Vec<_>>();
         wait_until_served(call, &ids, deadline).await;
@@ -40,13 +46,29 @@ pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsRe
     // A topic that is named twice is answered once.
     let mut seen = HashSet::new();
     let mut topics = Vec::with_capacity(made.len());
-    for (topic, made) in request.topics.into_iter().zip(made) {
+    for (topic, made) in
+        admitted.into_iter().zip(made).chain(refusals.into_iter().map(|(topic, why)| (topic, Err(why))))
+    {
         if seen.insert(topic.name.clone()) {
             let has_configs = topics.len() < CONFIGS_SHOWN_MAX;
             topics.push(result(call, topic.name, made, request.validate_only, has_configs));
         }
     }
     CreateTopicsResponse { topics, ..Default::default() }
+}
+
+fn admit(call: &Call, topic: &CreatableTopic, validate_only: bool) -> Outcome {
+    call.check_topic_or_cluster(Operation::Create, &topic.name)
+        .map_err(|code| (code, "Authorization failed.".to_owned()))?;
+    let partitions = match (topic.assignments.len(), topic.num_partitions) {
+        (0, -1) => usize::try_from(call.context.topics.partitions).unwrap_or(0),
+        (0, given) => usize::try_from(given).unwrap_or(0),
+        (assigned, _) => assigned,
+    };
+    // Programs ask for their topics at each start: what exists costs nothing.
+    let is_new = call.context.controller.topic_id(&topic.name).is_none();
+    let is_made = is_new && !validate_only && partitions <= PARTITIONS_PER_REQUEST_MAX;
+    call.charge_mutation(if is_made { partitions } else { 0 }, QUOTA_FROM).map_err(denied)
 }
 
 /// Decides about all topics on one committed state, and commits all valid ones together.
@@ -73,6 +95,9 @@ async fn create(call: &Call, topics: &[CreatableTopic], validate_only: bool, dea
         Ok(decided) => {
             if !validate_only {
                 decided.iter().flatten().for_each(warn_of_two_replicas);
+                for (topic, _) in topics.iter().zip(&decided).filter(|(_, made)| made.is_ok()) {
+                    call.audit_change(format_args!("created: topic {}", topic.name));
+                }
             }
             decided.into_iter().map(|made| made.map_err(refused)).collect()
         }
@@ -153,10 +178,15 @@ fn result(
     match made {
         Ok(created) => {
             let (id, configs) = parts(&created);
+            // A topic that was only checked has no id.
+            let topic_id = if validate_only { TopicId::ZERO } else { id };
+            if !call.may(Operation::DescribeConfigs, ResourceType::Topic, &name) {
+                let (topic_config_error_code, configs) = (ErrorCode::TOPIC_AUTHORIZATION_FAILED, Some(Vec::new()));
+                return CreatableTopicResult { name, topic_id, topic_config_error_code, configs, ..Default::default() };
+            }
             CreatableTopicResult {
                 name,
-                // A topic that was only checked has no id.
-                topic_id: if validate_only { TopicId::ZERO } else { id },
+                topic_id,
                 num_partitions: created.partitions,
                 replication_factor: created.replication_factor,
                 configs: has_configs.then(|| describe_configs::of_new_topic(&call.context, configs)),
@@ -172,11 +202,13 @@ fn result(
 }
 
 /// Creates a topic with the broker's defaults because a client asked for its metadata, and waits until it is served.
+/// The caller has checked the client's right.
 ///
 /// # Errors
 /// The topic's code for Metadata.
 pub(super) async fn create_automatically(call: &Call, name: &Text, deadline: Instant) -> Result<(), ErrorCode> {
     let topic = CreatableTopic { name: name.clone(), num_partitions: -1, replication_factor: -1, ..Default::default() };
+    call.charge(Quota::Mutations, usize::try_from(call.context.topics.partitions).unwrap_or(0));
     create_and_wait(call, topic, deadline).await
 }
 

@@ -1,13 +1,66 @@
-//! DeleteAcls: refused, since this broker has no authorizer.
+//! DeleteAcls. All filters see the ACLs as they were before the request.
 
-use super::permissions::no_security;
-use crate::protocol::messages::delete_acls::DeleteAclsFilterResult;
+use std::collections::BTreeSet;
+
+use super::access::{self, CHANGES_MAX, invalid};
+use super::alter::{self, Refused};
+use crate::machine::access::{Access, Acl, AclFilter, Change, Operation, PatternFilter};
+use crate::protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use crate::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use crate::server::call::Call;
 
+/// How many ACLs the filters of one request may have to be tried on, together: all checks of rights wait meanwhile.
+const LOOKS_MAX: usize = 5_000_000;
+
+type Found = Result<Vec<Acl>, Refused>;
+
 /// Handles one DeleteAcls request.
 pub async fn handle(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let (error_code, error_message) = no_security(call);
-    let refused = DeleteAclsFilterResult { error_code, error_message, matching_acls: Vec::new() };
-    DeleteAclsResponse { filter_results: vec![refused; request.filters.len()], ..Default::default() }
+    let found = delete(call, &request.filters).await.unwrap_or_else(|why| vec![Err(why); request.filters.len()]);
+    let results = found.into_iter().map(|found| {
+        let matching_acls = found.iter().flatten().map(told).collect();
+        let (error_code, error_message) = alter::into_result(call, found.map(drop));
+        DeleteAclsFilterResult { error_code, error_message, matching_acls }
+    });
+    DeleteAclsResponse { filter_results: results.collect(), ..Default::default() }
+}
+
+async fn delete(call: &Call, filters: &[DeleteAclsFilter]) -> Result<Vec<Found>, Refused> {
+    access::check_for_acls(call, Operation::Alter)?;
+    let filters: Vec<_> = filters.iter().map(access::filter).collect();
+    let is_wide = |it: &&AclFilter| it.principal.is_none() || it.name.is_none() || it.pattern == PatternFilter::Match;
+    let wide = filters.iter().flatten().filter(is_wide).count();
+    let decide = |access: &Access| {
+        if wide.saturating_mul(access.acls.count()) > LOOKS_MAX {
+            return Err(invalid("Too many filters lack a principal or a name: send fewer in one request."));
+        }
+        let (mut all, mut listed) = (Vec::new(), 0);
+        for filter in &filters {
+            let matching = |it: &AclFilter| access.acls.candidates(it).filter(|acl| it.matches(acl)).cloned().collect();
+            let found: Found = filter.as_ref().map(matching).map_err(Clone::clone);
+            listed += found.as_ref().map_or(0, Vec::len);
+            if listed > CHANGES_MAX {
+                return Err(invalid(format!(
+                    "Cannot remove more than {CHANGES_MAX} acls in a single delete operation."
+                )));
+            }
+            all.push(found);
+        }
+        let gone: BTreeSet<Acl> = all.iter().flatten().flatten().cloned().collect();
+        Ok((gone.into_iter().map(Change::AclRemoved).collect(), all))
+    };
+    access::change(call, decide).await
+}
+
+fn told(acl: &Acl) -> DeleteAclsMatchingAcl {
+    DeleteAclsMatchingAcl {
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.name.as_str().into(),
+        pattern_type: acl.pattern.code(),
+        principal: acl.principal.as_str().into(),
+        host: acl.host.as_str().into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+        ..Default::default()
+    }
 }

@@ -1,6 +1,8 @@
 //! DeleteGroups.
 
 use super::group;
+use crate::machine::access::Operation;
+use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_groups::DeletableGroupResult;
 use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::server::call::Call;
@@ -9,6 +11,10 @@ use crate::server::call::Call;
 pub async fn handle(call: &Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for name in &request.groups_names {
+        if let Err(error_code) = call.check_group(Operation::Delete, name) {
+            results.push(DeletableGroupResult { group_id: name.clone(), error_code, error_message: None });
+            continue;
+        }
         let id = name.detached();
         let asked = group::ask(call, name, true, move |turn, ticket| {
             turn.shard.delete(&id, turn.committed, ticket, turn.out);
@@ -16,5 +22,6 @@ pub async fn handle(call: &Call, request: DeleteGroupsRequest) -> DeleteGroupsRe
         let error_code = group::code(asked.await);
         results.push(DeletableGroupResult { group_id: name.clone(), error_code, error_message: None });
     }
+    results.sort_by_key(|result| result.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED);
     DeleteGroupsResponse { results, ..Default::default() }
 }

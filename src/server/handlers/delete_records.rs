@@ -8,6 +8,7 @@ use futures::stream;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ids::{Offset, PartitionId, PartitionIndex, TopicId};
+use crate::machine::access::Operation;
 use crate::machine::controller::names::is_internal;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_records::{
@@ -29,13 +30,15 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
     for topic in request.topics {
         let id = call.context.controller.topic_id(&topic.name);
         let is_internal = is_internal(&topic.name) && id.is_some();
+        let allowed = call.check_topic(Operation::Delete, &topic.name);
         // If a partition is named more than once, the last offset counts.
         let asked: BTreeMap<i32, DeleteRecordsPartition> =
             topic.partitions.into_iter().map(|asked| (asked.partition_index, asked)).collect();
         let moves = stream::iter(asked.into_values()).map(async |asked| {
-            let moved = match is_internal {
-                true => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
-                false => move_start(call, id, &asked, deadline).await,
+            let moved = match allowed {
+                Err(code) => Err(code),
+                Ok(()) if is_internal => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
+                Ok(()) => move_start(call, id, &asked, deadline).await,
             };
             let (low_watermark, error_code) = match moved {
                 Ok(start) => (start.0, ErrorCode::NONE),

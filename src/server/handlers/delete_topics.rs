@@ -2,14 +2,18 @@
 
 use std::collections::HashMap;
 
-use super::alter::{Refused, change_failed, refused};
+use super::alter::{self, Outcome, Refused, change_failed, denied, refused};
 use crate::ids::TopicId;
+use crate::machine::access::Operation;
 use crate::machine::controller::{Controller, Record, Topic};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_topics::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use crate::protocol::value::Text;
 use crate::server::call::Call;
+
+/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+const QUOTA_FROM: i16 = 5;
 
 /// A topic as the request names it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -38,6 +42,7 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
             order.push(named);
         }
     }
+    let (order, refusals) = alter::admit(&order, |named| if counts[named] > 1 { Ok(()) } else { admit(call, named) });
     let decide = |controller: &Controller| {
         let mut records = Vec::new();
         let resolved = order.iter().filter_map(|named| resolve(controller, named));
@@ -53,14 +58,42 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
         }
         Ok((records, responses))
     };
-    let responses = match call.context.controller.change(decide).await {
+    let mut responses: Vec<_> = match call.context.controller.change(decide).await {
         Ok(outcomes) => order.iter().zip(outcomes).map(|(named, outcome)| result(call, named, outcome)).collect(),
         Err(failure) => {
             let why = change_failed(failure);
             order.iter().map(|named| result(call, named, Err(why.clone()))).collect()
         }
     };
+    responses.extend(refusals.into_iter().map(|(named, why)| {
+        let name = match named {
+            Named::Id(id) => call.context.controller.topic_name(id).filter(|name| call.sees_topic(name)),
+            _ => None,
+        };
+        let refused = result(call, &named, Err(why));
+        DeletableTopicResult { name: refused.name.clone().or(name), ..refused }
+    }));
     DeleteTopicsResponse { responses, ..Default::default() }
+}
+
+/// Checks the client's right and quota. What is named wrongly goes on, and is refused as such.
+fn admit(call: &Call, named: &Named) -> Outcome {
+    let found = call.context.controller.read(|it| resolve(it, named).map(|it| (it.name.clone(), it.partitions.len())));
+    let (name, partitions) = match (named, found) {
+        (_, Some(found)) => found,
+        (Named::Neither | Named::Both(..), None) => return Ok(()),
+        // The newest state may have the topic, so this one must not be passed on unchecked.
+        (Named::Id(_), None) if call.is_restricted() => return Err(denied(ErrorCode::UNKNOWN_TOPIC_ID)),
+        (Named::Id(_), None) => return Ok(()),
+        (Named::Name(name), None) => (name.to_string(), 0),
+    };
+    let is_hidden = matches!(named, Named::Name(_)) && !call.may_cluster(Operation::Delete) && !call.sees_topic(&name);
+    match call.check_topic_or_cluster(Operation::Delete, &name) {
+        _ if is_hidden => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        Err(_) if partitions == 0 => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        checked => checked.and_then(|()| call.charge_mutation(partitions, QUOTA_FROM)),
+    }
+    .map_err(denied)
 }
 
 fn resolve<'a>(controller: &'a Controller, named: &Named) -> Option<&'a Topic> {
@@ -104,7 +137,10 @@ fn decide_one(
 
 fn result(call: &Call, named: &Named, outcome: Deleted) -> DeletableTopicResult {
     match outcome {
-        Ok((name, topic_id)) => DeletableTopicResult { name: Some(name), topic_id, ..Default::default() },
+        Ok((name, topic_id)) => {
+            call.audit_change(format_args!("deleted: topic {name}"));
+            DeletableTopicResult { name: Some(name), topic_id, ..Default::default() }
+        }
         Err((error_code, message)) => {
             call.context.metrics.error(call.header.api.key(), error_code.0);
             let (name, topic_id) = match named {

@@ -1,11 +1,57 @@
-//! DescribeAcls: refused, since this broker has no authorizer.
+//! DescribeAcls: the ACLs that this broker decides by.
 
-use super::permissions::no_security;
+use super::access;
+use super::alter::{self, Refused};
+use crate::machine::access::{Acl, Operation};
+use crate::protocol::messages::delete_acls::DeleteAclsFilter;
+use crate::protocol::messages::describe_acls::{AclDescription, DescribeAclsResource};
 use crate::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use crate::server::call::Call;
 
 /// Handles one DescribeAcls request.
-pub async fn handle(call: &Call, _request: DescribeAclsRequest) -> DescribeAclsResponse {
-    let (error_code, error_message) = no_security(call);
-    DescribeAclsResponse { error_code, error_message, ..Default::default() }
+pub async fn handle(call: &Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
+    let found = find(call, request);
+    let is_same = |a: &Acl, b: &Acl| (a.resource_type, &a.name, a.pattern) == (b.resource_type, &b.name, b.pattern);
+    let resources = found.as_deref().unwrap_or_default().chunk_by(is_same).map(resource).collect();
+    let (error_code, message) = alter::into_result(call, found.map(drop));
+    DescribeAclsResponse {
+        error_code,
+        error_message: Some(message.unwrap_or_default()),
+        resources,
+        ..Default::default()
+    }
+}
+
+/// The ACLs that fit, by resource.
+fn find(call: &Call, request: DescribeAclsRequest) -> Result<Vec<Acl>, Refused> {
+    access::check_for_acls(call, Operation::Describe)?;
+    let filter = access::filter(&DeleteAclsFilter {
+        resource_type_filter: request.resource_type_filter,
+        resource_name_filter: request.resource_name_filter,
+        pattern_type_filter: request.pattern_type_filter,
+        principal_filter: request.principal_filter,
+        host_filter: request.host_filter,
+        operation: request.operation,
+        permission_type: request.permission_type,
+    })?;
+    let mut found: Vec<Acl> = call.context.controller.read(|controller| {
+        controller.access().acls.candidates(&filter).filter(|acl| filter.matches(acl)).cloned().collect()
+    });
+    found.sort_unstable();
+    Ok(found)
+}
+
+fn resource(acls: &[Acl]) -> DescribeAclsResource {
+    let entry = |acl: &Acl| AclDescription {
+        principal: acl.principal.as_str().into(),
+        host: acl.host.as_str().into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    };
+    DescribeAclsResource {
+        resource_type: acls[0].resource_type.code(),
+        resource_name: acls[0].name.as_str().into(),
+        pattern_type: acls[0].pattern.code(),
+        acls: acls.iter().map(entry).collect(),
+    }
 }

@@ -1,6 +1,5 @@
 //! DescribeCluster: the cluster's id, its brokers, and one that takes administrative requests (every broker does).
 
-use super::permissions;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_cluster::DescribeClusterBroker;
 use crate::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -23,7 +22,7 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
         }
     }
     let context = &call.context;
-    let all = context.all_brokers().into_iter();
+    let all = context.all_brokers().into_iter().filter_map(|broker| call.session.reach(context, broker));
     let listed = all.filter(|broker| request.include_fenced_brokers || context.is_alive(broker.id));
     let brokers = listed.map(|broker| DescribeClusterBroker {
         is_fenced: !context.is_alive(broker.id),
@@ -39,7 +38,7 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
         ..Default::default()
     };
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = permissions::CLUSTER;
+        response.cluster_authorized_operations = call.cluster_operations();
     }
     response
 }

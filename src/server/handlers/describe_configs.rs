@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::alter::refused;
+use super::alter::{check_configs, refused};
 use super::compaction;
+use super::enforce::ENFORCE;
 use crate::ids::BrokerId;
+use crate::machine::access::Operation;
 use crate::machine::controller::configs::DRAIN;
 use crate::machine::controller::names::check_name;
 use crate::machine::topic_config::{self, BrokerValues, ConfigValue, DEFINITIONS, Definition, Kind, Source, Values};
@@ -37,14 +39,25 @@ pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeCon
     let mut resources = request.resources;
     resources.retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
     let results = resources.into_iter().map(|resource| {
+        let allowed = || {
+            let checked =
+                check_configs(call, Operation::DescribeConfigs, resource.resource_type, &resource.resource_name);
+            checked.map_err(|(code, message)| (code, Some(message)))
+        };
         let described = match resource.resource_type {
-            TOPIC => topic(call, &resource.resource_name, detail),
-            BROKER => broker(call, &resource, detail),
+            TOPIC => allowed().and_then(|()| topic(call, &resource.resource_name, detail)),
+            BROKER => allowed().and_then(|()| broker(call, &resource, detail)),
             other => Err((ErrorCode::INVALID_REQUEST, Some(format!("Unsupported resource type: {other}")))),
         };
         result(call, resource, described)
     });
-    DescribeConfigsResponse { results: results.collect(), ..Default::default() }
+    let mut results: Vec<_> = results.collect();
+    results.sort_by_key(|result| is_denied(result.error_code));
+    DescribeConfigsResponse { results, ..Default::default() }
+}
+
+fn is_denied(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
 }
 
 type Described = Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, Option<String>)>;
@@ -58,7 +71,7 @@ fn result(call: &Call, resource: DescribeConfigsResource, described: Described) 
     if let Some(keys) = resource.configuration_keys.filter(|keys| !keys.is_empty()) {
         let keys: BTreeSet<_> = keys.into_iter().collect();
         configs.retain(|config| keys.contains(&config.name));
-        if resource.resource_type == TOPIC && keys.contains(&Text::from(compaction::STATUS)) {
+        if resource.resource_type == TOPIC && !error_code.is_error() && keys.contains(&Text::from(compaction::STATUS)) {
             configs.extend(compaction::describe(&call.context, &resource.resource_name));
         }
     }
@@ -141,7 +154,9 @@ fn broker(call: &Call, resource: &DescribeConfigsResource, detail: Detail) -> De
                 let found = ConfigValue { name, value, source: Source::DynamicDefaultBroker };
                 Some(entry(name, found, definition.kind, &[found], detail))
             });
-            set.collect()
+            let on = ConfigValue { name: ENFORCE, value: "true", source: Source::DynamicDefaultBroker };
+            set.chain(controller.access().is_enforced.then(|| entry(ENFORCE, on, Kind::Boolean, &[on], detail)))
+                .collect()
         }));
     }
     let id = name.parse::<i32>().map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;

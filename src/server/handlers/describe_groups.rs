@@ -2,7 +2,8 @@
 
 use std::collections::HashSet;
 
-use super::{group, permissions};
+use super::group;
+use crate::machine::access::{Operation, ResourceType};
 use crate::machine::groups::Answer;
 use crate::machine::groups::shard::GroupShard;
 use crate::protocol::error_code::ErrorCode;
@@ -22,14 +23,18 @@ pub async fn handle(call: &Call, request: DescribeGroupsRequest) -> DescribeGrou
     for id in request.groups.iter().filter(|id| seen.insert(*id)) {
         let mut described = describe(call, id).await;
         if request.include_authorized_operations && !described.error_code.is_error() {
-            described.authorized_operations = permissions::GROUP;
+            described.authorized_operations = call.authorized_operations(ResourceType::Group, id);
         }
         groups.push(described);
     }
+    groups.sort_by_key(|group| group.error_code != ErrorCode::GROUP_AUTHORIZATION_FAILED);
     DescribeGroupsResponse { groups, ..Default::default() }
 }
 
 async fn describe(call: &Call, id: &Text) -> DescribedGroup {
+    if let Err(error_code) = call.check_group(Operation::Describe, id) {
+        return DescribedGroup { error_code, group_id: id.clone(), ..Default::default() };
+    }
     let group_id = id.detached();
     let asked = group::ask(call, id, false, move |turn, ticket| {
         let described = turn.shard.describe(&group_id);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::on_disk::on_disk;
 use crate::ids::TopicId;
+use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -14,8 +15,15 @@ use crate::protocol::value::Text;
 use crate::replica::set::HostedPartition;
 use crate::server::call::Call;
 
+/// The first version with an error for the whole request.
+const ERROR_FROM: i16 = 3;
+
 /// Handles one DescribeLogDirs request.
 pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    if let Err(code) = call.check_cluster(Operation::Describe) {
+        let error_code = if call.version() >= ERROR_FROM { code } else { ErrorCode::NONE };
+        return DescribeLogDirsResponse { error_code, ..Default::default() };
+    }
     let context = &call.context;
     let asked: Option<HashSet<(Text, i32)>> = request.topics.map(|topics| {
         let named = |name: Text, partitions: Vec<i32>| partitions.into_iter().map(move |index| (name.clone(), index));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::ids::ProducerId;
+use crate::machine::access::Operation;
 use crate::machine::controller::names::check_name;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_producers::{
@@ -20,11 +21,14 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
     let topics = request.topics.into_iter().map(|TopicRequest { name, mut partition_indexes }| {
         // A partition that is named twice is answered once: an answer may be large.
         partition_indexes.retain(|index| seen.insert((name.clone(), *index)));
-        let partitions = partition_indexes.into_iter().map(|partition_index| match led(call, &name, partition_index) {
-            Ok(replica) => {
-                PartitionResponse { partition_index, active_producers: producers(&replica), ..Default::default() }
+        let allowed = call.check_topic(Operation::Read, &name);
+        let partitions = partition_indexes.into_iter().map(|partition_index| {
+            match allowed.and_then(|()| led(call, &name, partition_index)) {
+                Ok(replica) => {
+                    PartitionResponse { partition_index, active_producers: producers(&replica), ..Default::default() }
+                }
+                Err(error_code) => PartitionResponse { partition_index, ..failed(&name, error_code) },
             }
-            Err(error_code) => PartitionResponse { partition_index, ..failed(&name, error_code) },
         });
         TopicResponse { partitions: partitions.collect(), name }
     });
@@ -35,6 +39,7 @@ fn failed(topic: &str, code: ErrorCode) -> PartitionResponse {
     let (error_code, message) = match code {
         _ if check_name(topic).is_err() => (ErrorCode::INVALID_TOPIC_EXCEPTION, Some("No topic can have this name.")),
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => (code, Some("There is no such partition.")),
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => (code, Some("Topic authorization failed.")),
         _ => (code, None),
     };
     PartitionResponse { error_code, error_message: message.map(Text::from_static), ..Default::default() }

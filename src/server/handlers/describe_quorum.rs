@@ -2,8 +2,10 @@
 //!
 //! The topic has Kafka's name, but clients cannot read it. Its offsets are the indexes of the controller's Raft log.
 
+use super::alter::denied;
 use crate::controller::quorum::{Quorum, QuorumMember};
 use crate::ids::{RaftIndex, Timestamp, TopicId};
+use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_quorum::{
     DescribeQuorumListener, DescribeQuorumNode, DescribeQuorumReplica, DescribeQuorumRequestTopic,
@@ -21,6 +23,9 @@ const LISTENER: &str = "CLUSTER";
 
 /// Handles one DescribeQuorum request.
 pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    if let Err((error_code, why)) = call.check_cluster(Operation::Describe).map_err(denied) {
+        return DescribeQuorumResponse { error_code, error_message: Some(why.into()), ..Default::default() };
+    }
     let is_metadata = |topic: &DescribeQuorumRequestTopic| {
         topic.topic_name == METADATA_TOPIC && matches!(topic.partitions.as_slice(), [only] if only.partition_index == 0)
     };

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::permissions;
 use super::topic_view::{self, TopicView};
+use crate::machine::access::{Operation, ResourceType};
 use crate::machine::controller::names::{check_name, is_internal};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_topic_partitions::{
@@ -33,7 +33,11 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
     if wants_all {
         let views: Vec<TopicView> = call.context.controller.read(|controller| {
             // One topic more than there is room for is enough: it is only named as the beginning of the next page.
-            let topics = controller.topics_from(&cursor_name).take(limit + 1);
+            let (acls, client) = (&controller.access().acls, call.client());
+            let is_seen = |name: &str| {
+                !call.is_restricted() || acls.allows(client, Operation::Describe, ResourceType::Topic, name)
+            };
+            let topics = controller.topics_from(&cursor_name).filter(|topic| is_seen(&topic.name)).take(limit + 1);
             topics.map(|topic| TopicView::of(controller, topic)).collect()
         });
         for view in views {
@@ -46,6 +50,14 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
             if page.is_full(&name) {
                 break;
             }
+            if let Err(error_code) = call.check_topic(Operation::Describe, &name) {
+                page.topics.push(DescribeTopicPartitionsResponseTopic {
+                    error_code,
+                    name: Some(name),
+                    ..Default::default()
+                });
+                continue;
+            }
             match call
                 .context
                 .controller
@@ -55,10 +67,11 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
                     let from = start(&view.name);
                     page.add(call, view, from);
                 }
-                None => page.topics.push(unknown(name)),
+                None => page.topics.push(unknown(call, name)),
             }
         }
     }
+    page.topics.sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     DescribeTopicPartitionsResponse { topics: page.topics, next_cursor: page.next, ..Default::default() }
 }
 
@@ -71,13 +84,13 @@ fn invalid(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsR
     DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
 }
 
-fn unknown(name: Text) -> DescribeTopicPartitionsResponseTopic {
+fn unknown(call: &Call, name: Text) -> DescribeTopicPartitionsResponseTopic {
     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     DescribeTopicPartitionsResponseTopic {
         error_code: if check_name(&name).is_ok() { unknown } else { ErrorCode::INVALID_TOPIC_EXCEPTION },
         is_internal: is_internal(&name),
+        topic_authorized_operations: call.authorized_operations(ResourceType::Topic, &name),
         name: Some(name),
-        topic_authorized_operations: permissions::TOPIC,
         ..Default::default()
     }
 }
@@ -130,10 +143,10 @@ impl Page {
         self.topics.push(DescribeTopicPartitionsResponseTopic {
             error_code: ErrorCode::NONE,
             is_internal: is_internal(&name),
+            topic_authorized_operations: call.authorized_operations(ResourceType::Topic, &name),
             name: Some(name),
             topic_id: id,
             partitions,
-            topic_authorized_operations: permissions::TOPIC,
         });
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
@@ -25,13 +26,13 @@ pub async fn handle(call: &Call, request: DescribeTransactionsRequest) -> Descri
 }
 
 async fn describe(call: &Call, id: Text) -> Result<TransactionState, ErrorCode> {
+    call.check_transaction(Operation::Describe, &id)?;
     let transactions = &call.context.transactions;
     let found =
         transactions.coordinators.inspect(transactions.coordinator_of(&id)?, move |turn| turn.shard.get(&id).cloned());
     let found = found.await?.ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)?;
-    let topics = found.partitions.topics().map(|(_, name, partitions)| TopicData {
-        topic: name.clone(),
-        partitions: partitions.iter().copied().collect(),
+    let topics = found.partitions.topics().filter(|(_, name, _)| call.sees_topic(name)).map(|(_, name, partitions)| {
+        TopicData { topic: name.clone(), partitions: partitions.iter().copied().collect() }
     });
     Ok(TransactionState {
         transaction_state: Text::from_static(found.state.name()),

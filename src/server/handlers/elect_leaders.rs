@@ -9,6 +9,7 @@ use futures::future::join_all;
 
 use crate::controller::leadership::{Elected, elect_elsewhere, elect_preferred};
 use crate::ids::{BrokerId, PartitionId, PartitionIndex};
+use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
 use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -28,6 +29,9 @@ struct Asked {
 
 /// Handles one ElectLeaders request.
 pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
+    if let Err(code) = call.check_cluster(Operation::Alter) {
+        return refused(call, request, code);
+    }
     let election_type = request.election_type;
     if !matches!(election_type, PREFERRED | UNCLEAN) {
         // Version 0 cannot carry this error, but it has no other election types either.
@@ -64,6 +68,16 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
         results.push(ReplicaElectionResult { topic, partition_result });
     }
     ElectLeadersResponse { replica_election_results: results, ..Default::default() }
+}
+
+fn refused(call: &Call, request: ElectLeadersRequest, code: ErrorCode) -> ElectLeadersResponse {
+    let results = request.topic_partitions.into_iter().flatten().map(|topic| {
+        let partitions =
+            topic.partitions.iter().map(|index| told(call, &Asked { index: *index, id: None, outcome: code }));
+        ReplicaElectionResult { partition_result: partitions.collect(), topic: topic.topic }
+    });
+    let error_code = if call.version() > 0 { code } else { ErrorCode::NONE };
+    ElectLeadersResponse { error_code, replica_election_results: results.collect(), ..Default::default() }
 }
 
 fn every_partition(context: &Context) -> Vec<(Text, Vec<Asked>)> {

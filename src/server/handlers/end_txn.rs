@@ -3,13 +3,14 @@
 use bytes::Bytes;
 
 use crate::ids::ProducerIdentity;
+use crate::machine::access::Operation;
 use crate::machine::transactions::{Answer, Request};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::decode_request;
 use crate::protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use crate::server::call::Call;
 use crate::server::error;
-use crate::server::reply::{ConnectionError, Reply, Slot};
+use crate::server::reply::{ConnectionError, Slot};
 
 /// The first version whose clients know `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 2;
@@ -28,16 +29,16 @@ pub async fn handle(call: &Call, body: Bytes) -> Result<Slot, ConnectionError> {
         bumps_epoch: call.version() >= V2_FROM,
         connection: call.connection,
     };
-    let failed = |error_code| call.reply(&EndTxnResponse { error_code, ..Default::default() });
+    let failed = |error_code| call.respond(EndTxnResponse { error_code, ..Default::default() });
+    if let Err(code) = call.check_transaction(Operation::Write, &request.transactional_id) {
+        return Ok(Slot::Ready(failed(code)));
+    }
     Ok(Slot::Ready(match call.context.transactions.ask(&request.transactional_id, end).await {
         Ok(Answer::Producer(next)) => {
-            call.reply(&EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() })
+            call.respond(EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() })
         }
         // A client that still waits for the answer sends the request again, over a new connection.
-        Ok(Answer::OldConnection) => match failed(ErrorCode::NOT_COORDINATOR) {
-            Reply::Frame(frame) => Reply::Last(frame),
-            other => other,
-        },
+        Ok(Answer::OldConnection) => failed(ErrorCode::NOT_COORDINATOR).last(),
         Ok(other) => panic!("EndTxn was told {other:?}"),
         Err(code) => failed(error::fenced(code, call.version() >= FENCED_FROM)),
     }))

@@ -13,9 +13,11 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::fetch_session::{Answer, FetchPosition, Key, SessionRequest, TopicKey};
+use super::fetch_session::{Answer, CLOSE_EPOCH, FetchPosition, Key, SessionRequest, TopicKey};
 use crate::ids::{BrokerId, Offset, PartitionId, PartitionIndex, Term, TopicId};
-use crate::log::{Aborted, Fetched};
+use crate::log::{Aborted, Fetched, pooled};
+use crate::machine::access::{Operation, Quota};
+use crate::machine::controller::names::NAME_BYTES_MAX;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::decode_request;
 use crate::protocol::messages::fetch::{
@@ -37,6 +39,8 @@ const IDS_FROM: i16 = 13;
 const LEADER_FROM: i16 = 16;
 /// The last version whose clients do not know KAFKA_STORAGE_ERROR.
 const NO_STORAGE_ERROR_UPTO: i16 = 5;
+/// Rights are checked before the wait. In a secured cluster, a fetch outlasts them by no more than this.
+const GUARDED_WAIT_MS_MAX: u64 = 30_000;
 
 /// Handles one Fetch request. Reading begins when all earlier replies of the connection are written.
 ///
@@ -55,11 +59,20 @@ pub async fn handle(
     Ok(Slot::later(answer(call, request, closed)))
 }
 
-async fn answer(call: Call, request: FetchRequest, closed: watch::Receiver<bool>) -> Reply {
+async fn answer(mut call: Call, request: FetchRequest, closed: watch::Receiver<bool>) -> Reply {
     let now = Instant::now();
-    let max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
+    let mut max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
+    if call.is_enforced || call.context.security.is_configured {
+        // The request may have waited behind others.
+        call.is_enforced = call.context.controller.read(|controller| controller.access().is_enforced);
+        max_wait = max_wait.min(GUARDED_WAIT_MS_MAX);
+    }
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
-    let max_bytes = size(request.max_bytes).min(call.context.limits.fetch_bytes);
+    let max_bytes = size(request.max_bytes).min(bytes_max(&call));
+    let is_replica = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
+    let as_replica = is_replica.then(|| call.check_cluster(Operation::ClusterAction));
+    // A client that is over its quota gets no records, however many connections it opens.
+    let is_throttled = call.charge(Quota::FetchedBytes, 0);
     let min_bytes = size(request.min_bytes).min(max_bytes);
     let read_committed = request.isolation_level > 0;
     let context = Arc::clone(&call.context);
@@ -67,14 +80,15 @@ async fn answer(call: Call, request: FetchRequest, closed: watch::Receiver<bool>
         Ok(begun) => begun,
         Err(error_code) => {
             context.metrics.error(call.header.api.key(), error_code.0);
-            return call.reply(&FetchResponse { error_code, ..Default::default() });
+            return call.respond(FetchResponse { error_code, ..Default::default() });
         }
     };
-    let (parts, bytes, patience) = (resolve(&call, wanted), 0, MendPatience::default());
-    let mut fetch = Fetch { parts, call, read_committed, max_bytes, min_bytes, bytes, patience };
+    let (parts, bytes, patience) = (resolve(&call, wanted, as_replica), 0, MendPatience::default());
+    let mut fetch = Fetch { parts, call, read_committed, is_throttled, max_bytes, min_bytes, bytes, patience };
     fetch.run(now + Duration::from_millis(max_wait), closed).await;
     context.metrics.fetched(u64::try_from(fetch.bytes).expect("a length fits"));
-    let Fetch { call, parts, .. } = fetch;
+    let Fetch { call, parts, bytes, .. } = fetch;
+    call.charge(Quota::FetchedBytes, bytes);
     let finished = context.sessions.finish(ticket, into_answers(parts), Instant::now());
     for answer in finished.answers.iter().filter(|answer| answer.data.error_code.is_error()) {
         context.metrics.error(call.header.api.key(), answer.data.error_code.0);
@@ -82,7 +96,18 @@ async fn answer(call: Call, request: FetchRequest, closed: watch::Receiver<bool>
     let mut response =
         FetchResponse { error_code: finished.error, session_id: finished.session_id, ..Default::default() };
     list(&call, finished.answers, &mut response);
-    call.reply(&response)
+    call.respond(response)
+}
+
+/// The most records in one answer, whatever the client asks for.
+fn bytes_max(call: &Call) -> usize {
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "a rate is positive, and the cast saturates"
+    )]
+    let by_quota = call.bucket(Quota::FetchedBytes).map(|bucket| bucket.per_second() as usize);
+    call.context.limits.fetch_bytes.min(by_quota.unwrap_or(usize::MAX))
 }
 
 fn ask(call: &Call, request: FetchRequest) -> SessionRequest {
@@ -101,17 +126,20 @@ fn ask(call: &Call, request: FetchRequest) -> SessionRequest {
             (Key { topic: key.clone(), partition: partition.partition }, want)
         }));
     }
+    // A session would keep such names for as long as it lasts.
+    let is_long = |(key, _): &(Key, _)| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
+    let session_epoch = if wanted.iter().any(is_long) { CLOSE_EPOCH } else { request.session_epoch };
     let mut forgotten = Vec::new();
     for topic in request.forgotten_topics_data {
         let key = if uses_ids { TopicKey::Id(topic.topic_id) } else { TopicKey::Name(topic.topic) };
         forgotten.extend(topic.partitions.iter().map(|partition| Key { topic: key.clone(), partition: *partition }));
     }
-    SessionRequest { session_id: request.session_id, session_epoch: request.session_epoch, uses_ids, wanted, forgotten }
+    SessionRequest { session_id: request.session_id, session_epoch, uses_ids, wanted, forgotten }
 }
 
 /// Where a partition can be read.
 enum Location {
-    /// There is no such topic or partition. That is no reason to answer for the others early.
+    /// There is no such topic or partition for this client. That is no reason to answer for the others early.
     Unknown,
     /// The partition exists, but this broker cannot serve it now.
     Unserved,
@@ -138,18 +166,20 @@ fn empty(partition: i32, error_code: ErrorCode) -> PartitionData {
     }
 }
 
-fn resolve(call: &Call, wanted: Vec<(Key, FetchPosition)>) -> Vec<PartitionRead> {
-    // Partitions of a topic mostly come together: its id is looked up once.
-    let mut last: Option<(TopicKey, Option<TopicId>)> = None;
+/// `as_replica`: whether a client that calls itself a replica may do so. As in Kafka, it then needs no other right.
+fn resolve(
+    call: &Call,
+    wanted: Vec<(Key, FetchPosition)>,
+    as_replica: Option<Result<(), ErrorCode>>,
+) -> Vec<PartitionRead> {
+    // Partitions of a topic mostly come together: it is checked and looked up once.
+    let mut last: Option<(TopicKey, Result<TopicId, ErrorCode>)> = None;
     let mut parts = Vec::with_capacity(wanted.len());
     for (key, want) in wanted {
         let topic = match &last {
             Some((topic, id)) if *topic == key.topic => *id,
             _ => {
-                let id = match &key.topic {
-                    TopicKey::Name(name) => call.context.controller.topic_id(name),
-                    TopicKey::Id(id) => Some(*id),
-                };
+                let id = find(call, &key.topic, as_replica);
                 last = Some((key.topic.clone(), id));
                 id
             }
@@ -158,7 +188,7 @@ fn resolve(call: &Call, wanted: Vec<(Key, FetchPosition)>) -> Vec<PartitionRead>
         let mut data = empty(key.partition, error_code);
         match (&place, topic) {
             (Location::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
-            (Location::Unserved, Some(topic)) => {
+            (Location::Unserved, Ok(topic)) => {
                 let id = PartitionId { topic, partition: PartitionIndex(key.partition) };
                 let (leader_id, leader_epoch) = call.context.leader_hint(id);
                 data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
@@ -170,8 +200,23 @@ fn resolve(call: &Call, wanted: Vec<(Key, FetchPosition)>) -> Vec<PartitionRead>
     parts
 }
 
-fn locate(call: &Call, key: &Key, topic: Option<TopicId>) -> (Location, ErrorCode) {
-    let Some(topic) = topic else { return (Location::Unknown, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) };
+fn find(call: &Call, topic: &TopicKey, as_replica: Option<Result<(), ErrorCode>>) -> Result<TopicId, ErrorCode> {
+    match (as_replica, topic) {
+        (Some(allowed), _) => allowed.map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?,
+        (None, TopicKey::Name(name)) => call.check_topic(Operation::Read, name)?,
+        (None, TopicKey::Id(id)) => call.check_topic_id(Operation::Read, *id)?,
+    }
+    match topic {
+        TopicKey::Name(name) => call.context.controller.topic_id(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        TopicKey::Id(id) => Ok(*id),
+    }
+}
+
+fn locate(call: &Call, key: &Key, topic: Result<TopicId, ErrorCode>) -> (Location, ErrorCode) {
+    let topic = match topic {
+        Ok(topic) => topic,
+        Err(code) => return (Location::Unknown, code),
+    };
     let id = PartitionId { topic, partition: PartitionIndex(key.partition) };
     if let Some(replica) = call.context.replicas.get(id) {
         let marks = replica.watermarks();
@@ -190,6 +235,8 @@ struct Fetch {
     call: Call,
     parts: Vec<PartitionRead>,
     read_committed: bool,
+    /// Whether no records are read, for the client's quota.
+    is_throttled: bool,
     max_bytes: usize,
     min_bytes: usize,
     /// Bytes of records read, over all parts.
@@ -245,7 +292,7 @@ impl Fetch {
 
     /// Whether the request can be answered now.
     fn is_enough(&self) -> bool {
-        if self.bytes >= self.min_bytes {
+        if self.bytes >= self.min_bytes || self.is_throttled {
             return true;
         }
         let can_wait =
@@ -259,10 +306,16 @@ impl Fetch {
         let part = &mut self.parts[index];
         let Location::Here(replica, seen) = &mut part.place else { return };
         self.bytes -= std::mem::take(&mut part.bytes);
-        let left = self.max_bytes.saturating_sub(self.bytes);
+        let is_copied = self.call.session.listener.config.protocol.has_tls();
+        if is_copied {
+            // Asked for each read: many fetches that have waited are woken at once.
+            self.max_bytes = self.max_bytes.min(pooled::answer_bytes_max());
+            self.min_bytes = self.min_bytes.min(self.max_bytes);
+        }
+        let left = if self.is_throttled { 0 } else { self.max_bytes.saturating_sub(self.bytes) };
         // The first batch of an answer is whole, however large: else the client could never read past it.
         let bytes = left.min(usize::try_from(part.want.max_bytes).unwrap_or(0));
-        let limit = ReadLimit { bytes, whole_first: self.bytes == 0 };
+        let limit = ReadLimit { bytes, whole_first: self.bytes == 0 && !self.is_throttled, is_copied };
         *seen = replica.watermarks();
         let marks = *seen;
         let (offset, mut aborted) = (Offset(part.want.offset), Vec::new());
@@ -385,7 +438,7 @@ fn list(call: &Call, answers: Vec<Answer>, response: &mut FetchResponse) {
         }
         response.responses.last_mut().expect("pushed above").partitions.push(data);
     }
-    let known = leaders.into_iter().filter_map(|leader| call.context.endpoint(BrokerId(leader)));
+    let known = leaders.into_iter().filter_map(|leader| call.session.endpoint(&call.context, BrokerId(leader)));
     response.node_endpoints =
         known.map(|BrokerEndpoint { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack }).collect();
 }

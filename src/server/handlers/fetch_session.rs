@@ -28,7 +28,7 @@ const NO_SESSION: i32 = 0;
 /// The epoch of a request that opens a session.
 const OPEN_EPOCH: i32 = 0;
 /// The epoch of a request that closes a session, or wants none.
-const CLOSE_EPOCH: i32 = -1;
+pub(super) const CLOSE_EPOCH: i32 = -1;
 /// Stands for a watermark that the client has not been told yet.
 const UNTOLD: i64 = -1;
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::alter::denied;
 use super::coordinator_topics;
+use crate::machine::access::Operation;
 use crate::machine::controller::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::find_coordinator::Coordinator;
@@ -26,23 +28,33 @@ const NO_TRANSACTIONS: &str = "This cluster does not support transactions before
 
 /// Handles one FindCoordinator request.
 pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
-    let topic = topic_of(call, request.key_type).await;
     let is_batched = call.version() >= BATCHED_FROM;
+    let keys = if is_batched { request.coordinator_keys } else { vec![request.key] };
+    let check = |key: &Text| match request.key_type {
+        GROUP => call.check_group(Operation::Describe, key),
+        TRANSACTION => call.check_transaction(Operation::Describe, key),
+        _ => Ok(()),
+    };
+    let checked: Vec<_> = keys.iter().map(check).collect();
+    let allowed: Vec<Text> =
+        keys.iter().zip(&checked).filter(|(_, it)| it.is_ok()).map(|(key, _)| key.clone()).collect();
+    // A client without any right has no topic created.
+    let topic = if allowed.is_empty() { Err((ErrorCode::NONE, "")) } else { topic_of(call, request.key_type).await };
     if let Ok(topic) = topic {
-        let one = std::slice::from_ref(&request.key);
-        wait_for_leaders(call, topic, if is_batched { &request.coordinator_keys } else { one }).await;
+        wait_for_leaders(call, topic, &allowed).await;
     }
     // As in Kafka, the message in older versions is the code's name.
     let no_message = if is_batched { "" } else { "NONE" };
-    let find = |key: Text| match topic {
-        Ok(topic) => found(call, topic, key, no_message),
-        Err((code, message)) => failed(key, code, message),
-    };
+    let mut coordinators = keys.into_iter().zip(checked).map(|(key, checked)| match (checked, topic) {
+        (Err(code), _) if is_batched => failed(key, code, ""),
+        (Err(code), _) => failed(key, code, &denied(code).1),
+        (Ok(()), Ok(topic)) => found(call, topic, key, no_message),
+        (Ok(()), Err((code, message))) => failed(key, code, message),
+    });
     if is_batched {
-        let coordinators = request.coordinator_keys.into_iter().map(find).collect();
-        return FindCoordinatorResponse { coordinators, ..Default::default() };
+        return FindCoordinatorResponse { coordinators: coordinators.collect(), ..Default::default() };
     }
-    let Coordinator { node_id, host, port, error_code, error_message, .. } = find(request.key);
+    let Coordinator { node_id, host, port, error_code, error_message, .. } = coordinators.next().unwrap_or_default();
     FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
 }
 
@@ -73,7 +85,7 @@ async fn wait_for_leaders(call: &Call, topic: &str, keys: &[Text]) {
 
 fn leader_of(call: &Call, topic: &str, key: &Text) -> Option<BrokerEndpoint> {
     let id = call.context.controller.read(|controller| controller.coordinator_of(topic, key))?;
-    call.context.leader(id).and_then(|(leader, _)| call.context.endpoint(leader))
+    call.context.leader(id).and_then(|(leader, _)| call.session.endpoint(&call.context, leader))
 }
 
 fn found(call: &Call, topic: &str, key: Text, message: &'static str) -> Coordinator {
@@ -90,7 +102,7 @@ fn found(call: &Call, topic: &str, key: Text, message: &'static str) -> Coordina
     }
 }
 
-fn failed(key: Text, error_code: ErrorCode, message: &'static str) -> Coordinator {
-    let error_message = Some(Text::from_static(message));
+fn failed(key: Text, error_code: ErrorCode, message: &str) -> Coordinator {
+    let error_message = Some(message.into());
     Coordinator { key, node_id: NO_NODE, port: NO_NODE, error_code, error_message, ..Default::default() }
 }

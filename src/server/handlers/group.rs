@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::coordinator::GroupTurn;
 use crate::ids::{BASE64_URL, PartitionId, TopicId};
+use crate::machine::access::Operation;
 use crate::machine::controller::names::OFFSETS_TOPIC;
 use crate::machine::groups::{Answer, Ticket};
 use crate::protocol::error_code::ErrorCode;
@@ -50,7 +51,7 @@ pub(super) async fn ask(
     ask_partition(call, id, alone, work).await
 }
 
-/// As [`ask`], for requests that only members send: a group without a name has no members.
+/// As [`ask`], for requests that only members send: they read the group, and one without a name has no members.
 ///
 /// # Errors
 /// As for [`ask`], and [`ErrorCode::INVALID_GROUP_ID`].
@@ -59,6 +60,7 @@ pub(super) async fn ask_as_member(
     group: &str,
     work: impl FnOnce(&mut GroupTurn<'_>, Ticket) + Send + 'static,
 ) -> Result<Answer, ErrorCode> {
+    call.check_group(Operation::Read, group)?;
     if group.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { ask(call, group, false, work).await }
 }
 

@@ -2,7 +2,9 @@
 
 use super::alter::{self, BROKER, Outcome};
 use super::compaction::{COMPACT, request_cleaning};
+use super::enforce::{self, ENFORCE};
 use crate::ids::BrokerId;
+use crate::machine::access::Operation;
 use crate::machine::controller::Controller;
 use crate::machine::controller::configs::{Change, GIVEN_UP};
 use crate::protocol::error_code::ErrorCode;
@@ -38,9 +40,20 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     alter::check_names(&names, nulls.map(|config| &*config.name))?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
     if resource_type == BROKER && names.contains(&GIVEN_UP) {
+        alter::check_configs(call, Operation::AlterConfigs, resource_type, name)?;
+        alter::check_configs(call, Operation::Alter, resource_type, name)?;
         return give_up(call, &resource, validate_only).await;
     }
     alter::check_resource(call, resource_type, name, &names)?;
+    if resource_type == BROKER && names.contains(&ENFORCE) {
+        return match (&resource.configs[..], name) {
+            ([one], "") if one.config_operation == DELETE => enforce::set(call, "false", validate_only).await,
+            ([one], "") if one.config_operation == SET => {
+                enforce::set(call, one.value.as_deref().unwrap_or_default(), validate_only).await
+            }
+            _ => Err((ErrorCode::INVALID_REQUEST, format!("{ENFORCE} is set for all brokers, and with nothing else."))),
+        };
+    }
     if resource_type != BROKER && names.contains(&COMPACT) {
         return match &resource.configs[..] {
             [one] if one.config_operation == SET && one.value.as_deref() == Some("now") => {
@@ -95,6 +108,7 @@ async fn give_up(call: &Call, resource: &AlterConfigsResource, validate_only: bo
     });
     changed.await.map_err(alter::change_failed)?;
     if !validate_only {
+        call.audit_change(format_args!("given up: broker {broker}"));
         tracing::error!(
             broker = broker.0,
             "a broker is given up for good, by an operator's word: partitions go on from what is left of them"

@@ -2,6 +2,7 @@
 
 use super::coordinator_topics::has_transactions;
 use crate::ids::ProducerIdentity;
+use crate::machine::access::Operation;
 use crate::machine::transactions::{Answer, Request};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
@@ -16,6 +17,14 @@ const NO_PRODUCER_EPOCH: i16 = -1;
 
 /// Handles one InitProducerId request.
 pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
+    let allowed = match &request.transactional_id {
+        Some(id) => call.check_transaction(Operation::Write, id),
+        None if call.may_some_topic(Operation::Write) => Ok(()),
+        None => call.check_cluster(Operation::IdempotentWrite),
+    };
+    if let Err(code) = allowed {
+        return failed(code);
+    }
     let half_given = (request.producer_id == NO_PRODUCER_ID) != (request.producer_epoch == NO_PRODUCER_EPOCH);
     if half_given {
         return failed(ErrorCode::INVALID_REQUEST);

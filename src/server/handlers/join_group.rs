@@ -1,6 +1,7 @@
 //! JoinGroup.
 
 use super::group;
+use crate::machine::access::Operation;
 use crate::machine::groups::Answer;
 use crate::machine::groups::classic::JoinRequest;
 use crate::protocol::error_code::ErrorCode;
@@ -22,6 +23,9 @@ const PROTOCOLS_MAX: usize = 100;
 /// Handles one JoinGroup request.
 pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryPermit) -> JoinGroupResponse {
     let version = call.version();
+    if let Err(code) = call.check_group(Operation::Read, &request.group_id) {
+        return refused(version, Text::default(), code);
+    }
     let too_long = request.group_instance_id.as_ref().is_some_and(|id| id.len() > group::NAME_BYTES_MAX);
     if too_long || request.protocols.len() > PROTOCOLS_MAX {
         let error_code = if too_long { ErrorCode::INVALID_REQUEST } else { ErrorCode::INCONSISTENT_GROUP_PROTOCOL };

@@ -1,6 +1,7 @@
 //! ListGroups: the groups that this broker coordinates.
 
 use super::group;
+use crate::machine::access::{Operation, ResourceType};
 use crate::machine::controller::names::OFFSETS_TOPIC;
 use crate::machine::groups::Answer;
 use crate::protocol::error_code::ErrorCode;
@@ -35,5 +36,8 @@ pub async fn handle(call: &Call, request: ListGroupsRequest) -> ListGroupsRespon
     groups.retain(|group: &ListedGroup| {
         is_one_of(&request.states_filter, &group.group_state) && is_one_of(&request.types_filter, &group.group_type)
     });
+    if !call.may_cluster(Operation::Describe) {
+        groups.retain(|group| call.may(Operation::Describe, ResourceType::Group, &group.group_id));
+    }
     ListGroupsResponse { groups, ..Default::default() }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::on_disk::on_disk;
 use crate::ids::{Offset, PartitionId, PartitionIndex, Term, Timestamp, TopicId};
+use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -71,20 +72,24 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
     let mut topics: Vec<ListOffsetsTopicResponse> = Vec::new();
     for topic in request.topics {
         let id = call.context.controller.topic_id(&topic.name);
+        let allowed = call.check_topic(Operation::Describe, &topic.name);
         let place = *places.entry(topic.name.clone()).or_insert_with(|| {
             topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() });
             topics.len() - 1
         });
         for asked in topic.partitions {
             // A partition that is named more than once gets one answer, which is an error.
-            let found = match counts.remove(&(topic.name.clone(), asked.partition_index)) {
-                None => continue,
-                Some(1) => find(call, id, &asked, request.replica_id, request.isolation_level > 0).await,
-                Some(_) => Err(ErrorCode::INVALID_REQUEST),
+            let found = match (counts.remove(&(topic.name.clone(), asked.partition_index)), allowed) {
+                (None, _) => continue,
+                (_, Err(code)) => Err(code),
+                (Some(1), _) => find(call, id, &asked, request.replica_id, request.isolation_level > 0).await,
+                (Some(_), _) => Err(ErrorCode::INVALID_REQUEST),
             };
             topics[place].partitions.push(answer(call, asked.partition_index, found));
         }
     }
+    topics
+        .sort_by_key(|topic| topic.partitions.iter().any(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     ListOffsetsResponse { topics, ..Default::default() }
 }
 

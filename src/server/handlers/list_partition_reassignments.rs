@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::alter::denied;
 use crate::ids::BrokerId;
+use crate::machine::access::Operation;
 use crate::machine::controller::Controller;
 use crate::machine::controller::reassign::Reassigning;
 use crate::protocol::error_code::ErrorCode;
@@ -14,6 +16,15 @@ use crate::server::call::Call;
 
 /// Handles one ListPartitionReassignments request.
 pub async fn handle(call: &Call, request: ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse {
+    if let Err((error_code, why)) = call.check_cluster(Operation::Describe).map_err(denied) {
+        let nothing = |partition_index| OngoingPartitionReassignment { partition_index, ..Default::default() };
+        let topics = request.topics.into_iter().flatten().map(|topic| OngoingTopicReassignment {
+            name: topic.name,
+            partitions: topic.partition_indexes.into_iter().map(nothing).collect(),
+        });
+        let (error_message, topics) = (Some(why.into()), topics.collect());
+        return ListPartitionReassignmentsResponse { error_code, error_message, topics, ..Default::default() };
+    }
     let controller = &call.context.controller;
     // A client that has begun a move at another broker must not be told that there is none.
     if !controller.catch_up_soon().await {

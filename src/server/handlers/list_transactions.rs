@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::ids::Timestamp;
+use crate::machine::access::{Operation, ResourceType};
 use crate::machine::groups::consumer::compile;
 use crate::machine::transactions::{State, Transaction};
 use crate::protocol::error_code::ErrorCode;
@@ -62,6 +63,7 @@ async fn list(call: &Call, request: ListTransactionsRequest) -> Result<Vec<Trans
                 .filter(|it| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&it.transactional_id))),
         );
     }
+    all.retain(|it| call.may(Operation::Describe, ResourceType::TransactionalId, &it.transactional_id));
     Ok(all)
 }
 

@@ -9,8 +9,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::topic_view::{self, PartitionView, TopicView};
-use super::{coordinator_topics, create_topics, permissions};
+use super::{coordinator_topics, create_topics};
 use crate::ids::TopicId;
+use crate::machine::access::{Operation, ResourceType};
 use crate::machine::controller::names::{OFFSETS_TOPIC, check_name, is_internal};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata::{
@@ -25,6 +26,8 @@ use crate::server::call::Call;
 const EMPTY_IS_ALL_IN: i16 = 0;
 /// The first version in which clients may ask by id (the two before only have the field).
 const IDS_FROM: i16 = 12;
+/// The first version whose clients know `LISTENER_NOT_FOUND`.
+const LISTENER_NOT_FOUND_FROM: i16 = 6;
 /// How long one request may take to create topics.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -47,22 +50,42 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
         Some(listed) => by_name(call, listed, request.allow_auto_topic_creation).await,
     };
     if request.include_topic_authorized_operations {
-        for topic in &mut topics {
-            topic.topic_authorized_operations = permissions::TOPIC;
+        for topic in topics.iter_mut().filter(|topic| topic.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations = call.authorized_operations(ResourceType::Topic, name);
+            }
         }
     }
+    topics.sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     let context = &call.context;
+    let mut brokers = Vec::new();
+    for broker in context.brokers() {
+        let id = broker.id.0;
+        match call.session.reach(context, broker) {
+            Some(reached) => brokers.push(told(reached)),
+            None => hide_leader(call, &mut topics, id),
+        }
+    }
     let mut response = MetadataResponse {
-        brokers: context.brokers().into_iter().map(told).collect(),
+        brokers,
         cluster_id: Some(context.cluster_id.as_str().into()),
         controller_id: context.controller_for_clients(),
         topics,
         ..Default::default()
     };
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = permissions::CLUSTER;
+        response.cluster_authorized_operations = call.cluster_operations();
     }
     response
+}
+
+/// Has the partitions of a broker without this listener wait: their client could not reach it.
+fn hide_leader(call: &Call, topics: &mut [MetadataResponseTopic], broker: i32) {
+    let knows_code = call.version() >= LISTENER_NOT_FOUND_FROM;
+    let code = if knows_code { ErrorCode::LISTENER_NOT_FOUND } else { ErrorCode::LEADER_NOT_AVAILABLE };
+    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|it| it.leader_id == broker) {
+        (partition.error_code, partition.leader_id) = (code, -1);
+    }
 }
 
 fn told(broker: BrokerEndpoint) -> MetadataResponseBroker {
@@ -88,7 +111,8 @@ fn all(call: &Call) -> Vec<MetadataResponseTopic> {
         .context
         .controller
         .read(|controller| controller.topics().map(|topic| TopicView::of(controller, topic)).collect());
-    let served = views.into_iter().map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
+    let seen = views.into_iter().filter(|view| call.sees_topic(&view.name));
+    let served = seen.map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
     served.filter(|topic| !topic.partitions.is_empty()).collect()
 }
 
@@ -101,7 +125,10 @@ fn by_id(call: &Call, listed: &[MetadataRequestTopic]) -> Vec<MetadataResponseTo
             .controller
             .read(|controller| controller.topic_by_id(id).map(|topic| TopicView::of(controller, topic)));
         match view {
-            Some(view) => describe(call, view),
+            Some(view) => match call.check_topic(Operation::Describe, &view.name) {
+                Ok(()) => describe(call, view),
+                Err(code) => failed(code, None, id),
+            },
             None => failed(ErrorCode::UNKNOWN_TOPIC_ID, None, id),
         }
     });
@@ -117,8 +144,16 @@ async fn by_name(call: &Call, listed: Vec<MetadataRequestTopic>, may_create: boo
         if !seen.insert(name.clone()) {
             continue;
         }
+        if let Err(error_code) = call.check_topic(Operation::Describe, &name) {
+            topics.push(MetadataResponseTopic { error_code, name: Some(name), ..Default::default() });
+            continue;
+        }
+        let is_creating = may_create && (auto_create || *name == *OFFSETS_TOPIC);
         let found = match view(call, &name) {
             Some(view) => Ok(view),
+            None if is_creating && call.check_topic_or_cluster(Operation::Create, &name).is_err() => {
+                Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+            }
             None if check_name(&name).is_err() => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
             // Monitoring tools (Burrow) may ask before there is a group. `auto_create` does not matter here.
             None if may_create && *name == *OFFSETS_TOPIC => {

@@ -2,11 +2,14 @@
 //!
 //! Handlers only translate: the controller's state machine decides about topics and configs.
 
+mod access;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 mod alter;
+pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
+pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod batch_sampler;
 pub mod compaction;
@@ -21,6 +24,7 @@ pub mod delete_groups;
 pub mod delete_records;
 pub mod delete_topics;
 pub mod describe_acls;
+pub mod describe_client_quotas;
 pub mod describe_cluster;
 pub mod describe_configs;
 pub mod describe_groups;
@@ -29,8 +33,10 @@ pub mod describe_producers;
 pub mod describe_quorum;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
+pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 pub mod end_txn;
+pub mod enforce;
 pub mod fetch;
 pub mod fetch_session;
 pub mod find_coordinator;
@@ -50,7 +56,6 @@ pub mod offset_delete;
 pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 mod on_disk;
-mod permissions;
 pub mod produce;
 mod produce_check;
 mod produce_transaction;

@@ -2,6 +2,7 @@
 
 use super::group;
 use crate::ids::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
+use crate::machine::access::Operation;
 use crate::machine::groups::classic::MemberIdentity;
 use crate::machine::groups::offsets::Commit;
 use crate::machine::groups::record::Committed;
@@ -25,12 +26,29 @@ pub(super) type Offsets = Vec<(Text, PartitionIndex, Committed)>;
 
 /// Handles one OffsetCommit request.
 pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    if let Err(code) = call.check_group(Operation::Read, &request.group_id) {
+        return OffsetCommitResponse { topics: refuse_all(&request.topics, code), ..Default::default() };
+    }
     let (offsets, mut topics) =
         check_all(call, &request.topics, call.version() >= IDS_FROM, request.retention_time_ms).await;
     let code = commit(call, &request, offsets).await;
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     partitions.filter(|it| !it.error_code.is_error()).for_each(|partition| partition.error_code = code);
     OffsetCommitResponse { topics, ..Default::default() }
+}
+
+/// Returns the answer that has this error for every partition.
+pub(super) fn refuse_all(asked: &[OffsetCommitRequestTopic], error_code: ErrorCode) -> Vec<OffsetCommitResponseTopic> {
+    let refused = |it: &OffsetCommitRequestPartition| OffsetCommitResponsePartition {
+        partition_index: it.partition_index,
+        error_code,
+    };
+    let topics = asked.iter().map(|topic| OffsetCommitResponseTopic {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partitions: topic.partitions.iter().map(refused).collect(),
+    });
+    topics.collect()
 }
 
 /// Returns the offsets that may be committed, and an answer with the errors of the others.
@@ -92,8 +110,10 @@ fn find(
 ) -> Result<Found, ErrorCode> {
     if by_id {
         let name = names.of(call, topic.topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        call.check_topic(Operation::Read, &name)?;
         return Ok((topic.topic_id, name));
     }
+    call.check_topic(Operation::Read, &topic.name)?;
     let id = call.context.controller.topic_id(&topic.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     Ok((id, topic.name.detached()))
 }

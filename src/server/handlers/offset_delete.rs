@@ -2,6 +2,7 @@
 
 use super::group;
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
+use crate::machine::access::Operation;
 use crate::machine::groups::Answer;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_delete::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
@@ -11,16 +12,21 @@ use crate::server::call::Call;
 
 /// Handles one OffsetDelete request.
 pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    if let Err(error_code) = call.check_group(Operation::Delete, &request.group_id) {
+        return OffsetDeleteResponse { error_code, ..Default::default() };
+    }
     if request.group_id.is_empty() {
         return OffsetDeleteResponse { error_code: ErrorCode::INVALID_GROUP_ID, ..Default::default() };
     }
     let id = request.group_id.detached();
+    let allowed: Vec<_> = request.topics.iter().map(|topic| call.check_topic(Operation::Read, &topic.name)).collect();
     let wanted: Vec<(Text, Vec<PartitionIndex>)> = request
         .topics
         .iter()
-        .map(|topic| {
+        .zip(&allowed)
+        .map(|(topic, allowed)| {
             let partitions = topic.partitions.iter().map(|partition| PartitionIndex(partition.partition_index));
-            let topic_id = call.context.controller.topic_id(&topic.name);
+            let topic_id = call.context.controller.topic_id(&topic.name).filter(|_| allowed.is_ok());
             (topic.name.detached(), partitions.filter(|partition| is_there(call, topic_id, *partition)).collect())
         })
         .collect();
@@ -34,12 +40,13 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
         }
         Ok(other) => panic!("an offset delete was told {other:?}"),
     };
-    let topics = request.topics.into_iter().zip(codes).map(|(topic, code)| {
+    let topics = request.topics.into_iter().zip(codes).zip(allowed).map(|((topic, code), allowed)| {
         let topic_id = call.context.controller.topic_id(&topic.name);
         let partitions = topic.partitions.into_iter().map(|partition| {
             let partition_index = partition.partition_index;
             let is_there = is_there(call, topic_id, PartitionIndex(partition_index));
-            let error_code = if is_there { code } else { ErrorCode::UNKNOWN_TOPIC_OR_PARTITION };
+            let error_code =
+                allowed.err().unwrap_or(if is_there { code } else { ErrorCode::UNKNOWN_TOPIC_OR_PARTITION });
             OffsetDeleteResponsePartition { partition_index, error_code }
         });
         OffsetDeleteResponseTopic { name: topic.name, partitions: partitions.collect() }

@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use super::group;
 use crate::flaws::Flaw;
 use crate::ids::{PartitionIndex, TopicId};
+use crate::machine::access::Operation;
 use crate::machine::groups::Answer;
 use crate::machine::groups::offsets::OffsetReader;
 use crate::machine::groups::record::Committed;
@@ -49,6 +50,10 @@ pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResp
     let named = |topic: OffsetFetchRequestTopic| (topic.name.detached(), topic.partition_indexes);
     let wanted: Wanted = request.topics.map(|topics| topics.into_iter().map(named).collect());
     let group = OffsetFetchRequestGroup { group_id: request.group_id, ..Default::default() };
+    if let Err(error_code) = call.check_group(Operation::Describe, &group.group_id) {
+        let topics = failed(wanted.filter(|_| call.version() == 1), error_code);
+        return OffsetFetchResponse { error_code, topics, ..Default::default() };
+    }
     match fetch(call, &group, wanted.clone(), stable).await {
         Ok(topics) => OffsetFetchResponse { topics, ..Default::default() },
         // Version 1 has no other place for an error.
@@ -57,6 +62,9 @@ pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResp
 }
 
 async fn of_group(call: &Call, mut group: OffsetFetchRequestGroup, stable: bool) -> OffsetFetchResponseGroup {
+    if let Err(code) = call.check_group(Operation::Describe, &group.group_id) {
+        return refused(group.group_id, code, None);
+    }
     let topics = group.topics.take();
     let is_known = |topic: &OffsetFetchRequestTopics| call.context.controller.topic_name(topic.topic_id).is_some();
     if call.version() >= IDS_FROM && !group::knows_topics(call, || topics.iter().flatten().all(is_known)).await {
@@ -188,9 +196,20 @@ async fn fetch(
     }
     found.iter_mut().filter(|found| is_of_another(found)).for_each(|(_, _, committed)| *committed = None);
     let unstable = unstable.await.unwrap_or_default();
-    let Some(shape) = shape else { return Ok(all(found, &unstable)) };
+    let Some(shape) = shape else {
+        return Ok(all(found, &unstable).into_iter().filter(|topic| call.sees_topic(&topic.name)).collect());
+    };
     let mut found = found.into_iter().map(|found| shown_if_stable(found, &unstable));
-    let topic = |(name, count)| OffsetFetchResponseTopic { name, partitions: found.by_ref().take(count).collect() };
+    let topic = |(name, count): (Text, usize)| {
+        let refusal = call.check_topic(Operation::Describe, &name).err();
+        let partitions = found.by_ref().take(count).map(|found| match refusal {
+            Some(error_code) => {
+                OffsetFetchResponsePartition { error_code, ..shown(PartitionIndex(found.partition_index), None) }
+            }
+            None => found,
+        });
+        OffsetFetchResponseTopic { name, partitions: partitions.collect() }
+    };
     Ok(shape.into_iter().map(topic).collect())
 }
 

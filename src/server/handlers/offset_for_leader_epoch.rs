@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch: where a leader epoch ends (KIP-320), so that a consumer notices if its position was truncated.
 
 use crate::ids::{PartitionId, PartitionIndex, Term, TopicId};
+use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
@@ -11,12 +12,15 @@ use crate::server::error;
 
 /// Handles one OffsetForLeaderEpoch request.
 pub async fn handle(call: &Call, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+    let is_replica = call.may_cluster(Operation::ClusterAction);
     let topics = request.topics.into_iter().map(|topic| {
         let id = call.context.controller.topic_id(&topic.topic);
-        let partitions = topic.partitions.iter().map(|asked| match end_of_epoch(call, id, asked) {
-            Ok(end) => end,
-            Err(error_code) => EpochEndOffset { error_code, partition: asked.partition, ..Default::default() },
-        });
+        let allowed = if is_replica { Ok(()) } else { call.check_topic(Operation::Describe, &topic.topic) };
+        let partitions =
+            topic.partitions.iter().map(|asked| match allowed.and_then(|()| end_of_epoch(call, id, asked)) {
+                Ok(end) => end,
+                Err(error_code) => EpochEndOffset { error_code, partition: asked.partition, ..Default::default() },
+            });
         OffsetForLeaderTopicResult { partitions: partitions.collect(), topic: topic.topic }
     });
     OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() }

@@ -9,6 +9,7 @@ use super::batch_sampler::BatchSampler;
 use super::produce_check::{Checked, check, failed};
 use super::produce_transaction::{Admissions, not_admitted};
 use crate::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
+use crate::machine::access::{Operation, Quota};
 use crate::machine::controller::Controller;
 use crate::machine::controller::names::is_internal;
 use crate::protocol::batch::BatchHeader;
@@ -58,6 +59,7 @@ pub async fn handle(
     memory: &mut MemoryPermit,
     samples: &BatchSampler,
 ) -> Result<Slot, ConnectionError> {
+    call.charge(Quota::ProducedBytes, body.len());
     let request = decode_request::<ProduceRequest>(body, call.version())?;
     let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     call.context.request_memory.grow_for_answers(memory, partitions).await?;
@@ -65,14 +67,18 @@ pub async fn handle(
     // As in Kafka, the client's timeout limits the wait for other replicas, not the leader's own append.
     let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = (acks == -1 || call.context.node.has_peers()).then(|| Instant::now() + patience);
+    let allowed = request.transactional_id.as_ref().map_or(Ok(()), |id| call.check_transaction(Operation::Write, id));
+    let found: Vec<_> = request.topic_data.iter().map(|topic| allowed.and_then(|()| find(call, topic))).collect();
     let admissions = match &request.transactional_id {
         // Boxed, so that other requests do not carry its size. The connection's next request waits, and keeps its order.
-        Some(id) => Box::pin(Admissions::ask(call, id, transactional_batches(call, &request))).await,
+        Some(id) => Box::pin(Admissions::ask(call, id, transactional_batches(&request, &found))).await,
         None => Admissions::default(),
     };
     let mut topics = Vec::with_capacity(request.topic_data.len());
-    for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
-        let (found, is_internal) = find(call, &topic);
+    for (topic, found) in
+        request.topic_data.into_iter().zip(found).filter(|(topic, _)| !topic.partition_data.is_empty())
+    {
+        let (found, is_internal) = (found.map(|(topic, _)| topic), found.is_ok_and(|(_, is_internal)| is_internal));
         let mut outcomes = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             let outcome = match acks {
@@ -101,24 +107,26 @@ pub async fn handle(
     }))
 }
 
-/// Returns the topic that the request names, and whether it is an internal one.
-fn find(call: &Call, topic: &TopicProduceData) -> (Result<TopicId, ErrorCode>, bool) {
+/// A topic that the client may write to, and whether it is an internal one.
+type Found = Result<(TopicId, bool), ErrorCode>;
+
+fn find(call: &Call, topic: &TopicProduceData) -> Found {
     if call.version() < IDS_FROM {
-        let found = call.context.controller.topic_id(&topic.name);
-        return (found.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), is_internal(&topic.name));
+        let name = topic.name.as_str();
+        call.check_topic(Operation::Write, name)?;
+        let found = call.context.controller.topic_id(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        return Ok((found, is_internal(name)));
     }
+    call.check_topic_id(Operation::Write, topic.topic_id)?;
     let name_is_internal = |controller: &Controller| Some(is_internal(&controller.topic_by_id(topic.topic_id)?.name));
-    match call.context.controller.read(name_is_internal) {
-        Some(is_internal) => (Ok(topic.topic_id), is_internal),
-        None => (Err(ErrorCode::UNKNOWN_TOPIC_ID), false),
-    }
+    Ok((topic.topic_id, call.context.controller.read(name_is_internal).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?))
 }
 
 /// The partitions for which a request has a transactional batch, each with its header, which is not checked yet.
-fn transactional_batches(call: &Call, request: &ProduceRequest) -> Vec<(PartitionId, BatchHeader)> {
+fn transactional_batches(request: &ProduceRequest, found: &[Found]) -> Vec<(PartitionId, BatchHeader)> {
     let mut batches = Vec::new();
-    for data in &request.topic_data {
-        let (Ok(topic), false) = find(call, data) else { continue };
+    for (data, found) in request.topic_data.iter().zip(found) {
+        let Ok((topic, false)) = *found else { continue };
         batches.extend(data.partition_data.iter().filter_map(|data| {
             let header = BatchHeader::parse(data.records.as_ref()?.slices().next()?).ok()?;
             header.is_transactional().then_some((PartitionId { topic, partition: PartitionIndex(data.index) }, header))
@@ -144,12 +152,12 @@ fn finish(call: &Call, acks: i16, mut response: ProduceResponse) -> Reply {
     if moved && call.version() >= 10 {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let leaders: BTreeSet<i32> = partitions.map(|partition| partition.current_leader.leader_id).collect();
-        let known = leaders.into_iter().filter_map(|leader| call.context.endpoint(BrokerId(leader)));
+        let known = leaders.into_iter().filter_map(|leader| call.session.endpoint(&call.context, BrokerId(leader)));
         response.node_endpoints = known
             .map(|BrokerEndpoint { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack })
             .collect();
     }
-    call.reply(&response)
+    call.respond(response)
 }
 
 async fn submit(

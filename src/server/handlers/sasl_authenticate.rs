@@ -1,4 +1,4 @@
-//! SaslAuthenticate: refused, since this listener has accepted no SASL handshake before it.
+//! SaslAuthenticate outside of an exchange: refused. `server/sign_in` answers all others.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -8,6 +8,9 @@ use crate::server::call::Call;
 pub async fn handle(call: &Call, _request: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
     let error_code = ErrorCode::ILLEGAL_SASL_STATE;
     call.context.metrics.error(call.header.api.key(), error_code.0);
-    let message = "SaslAuthenticate without a handshake: this listener has no SASL.";
+    let message = match call.session.listener.config.protocol.has_sasl() {
+        true => "SaslAuthenticate request received after successful authentication",
+        false => "SaslAuthenticate without a handshake: this listener has no SASL.",
+    };
     SaslAuthenticateResponse { error_code, error_message: Some(message.into()), ..Default::default() }
 }

@@ -1,4 +1,5 @@
-//! SaslHandshake: refused, as by Kafka's listeners without SASL. The client then tells its user what is wrong.
+//! SaslHandshake where no login is due: refused, as by Kafka. The client then tells its user what is wrong.
+//! `server/sign_in` answers all others.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};

@@ -4,9 +4,10 @@ use tokio::time::Instant;
 
 use super::add_offsets_to_txn::partition_of_group;
 use super::group;
-use super::offset_commit::{Offsets, check_all};
+use super::offset_commit::{Offsets, check_all, refuse_all};
 use crate::flaws::Flaw;
 use crate::ids::ProducerIdentity;
+use crate::machine::access::Operation;
 use crate::machine::groups::Answer;
 use crate::machine::groups::classic::MemberIdentity;
 use crate::machine::groups::offsets::Commit;
@@ -34,7 +35,11 @@ const IDS_FROM: i16 = 6;
 /// Handles one TxnOffsetCommit request.
 pub async fn handle(call: &Call, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let asked: Vec<_> = std::mem::take(&mut request.topics).into_iter().map(plain).collect();
-    let (offsets, checked) = check_all(call, &asked, call.version() >= IDS_FROM, -1).await;
+    let allowed = call.check_transaction(Operation::Write, &request.transactional_id);
+    let (offsets, checked) = match allowed.and_then(|()| call.check_group(Operation::Read, &request.group_id)) {
+        Ok(()) => check_all(call, &asked, call.version() >= IDS_FROM, -1).await,
+        Err(code) => (Vec::new(), refuse_all(&asked, code)),
+    };
     let code =
         match if offsets.is_empty() { ErrorCode::NONE } else { group::code(commit(call, &request, offsets).await) } {
             ErrorCode::COORDINATOR_LOAD_IN_PROGRESS if call.version() < LOADING_FROM => {

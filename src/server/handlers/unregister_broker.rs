@@ -1,13 +1,17 @@
 //! UnregisterBroker: removes a broker from the cluster, once it holds no replicas.
 
-use super::alter::{self, change_failed, refused};
+use super::alter::{self, change_failed, denied, refused};
 use crate::ids::BrokerId;
+use crate::machine::access::Operation;
 use crate::machine::controller::Controller;
 use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use crate::server::call::Call;
 
 /// Handles one UnregisterBroker request.
 pub async fn handle(call: &Call, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+    if let Err((error_code, why)) = call.check_cluster(Operation::Alter).map_err(denied) {
+        return UnregisterBrokerResponse { error_code, error_message: Some(why.into()), ..Default::default() };
+    }
     let broker = BrokerId(request.broker_id);
     let is_alive = call.context.is_alive(broker);
     let decide = |controller: &Controller| {
@@ -16,5 +20,8 @@ pub async fn handle(call: &Call, request: UnregisterBrokerRequest) -> Unregister
     };
     let (error_code, error_message) =
         alter::into_result(call, call.context.controller.change(decide).await.map_err(change_failed));
+    if !error_code.is_error() {
+        call.audit_change(format_args!("removed: broker {broker}"));
+    }
     UnregisterBrokerResponse { error_code, error_message, ..Default::default() }
 }

@@ -1,6 +1,8 @@
 //! UpdateFeatures: raises the cluster's level. Kafka's own features follow from it, and from the configuration.
 
+use super::alter::denied;
 use super::api_versions::{Feature, LEVEL_FEATURE, TRANSACTION_FEATURE, features};
+use crate::machine::access::Operation;
 use crate::machine::controller::{Controller, Level};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::update_features::{FeatureUpdateKey, UpdatableFeatureResult};
@@ -9,6 +11,9 @@ use crate::server::call::Call;
 
 /// Handles one UpdateFeatures request: makes all updates or none.
 pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+    if let Err((code, why)) = call.check_cluster(Operation::Alter).map_err(denied) {
+        return refused(code, why);
+    }
     let known = features(call.context.controller.read(Controller::level), call.context.transaction_rules.version);
     let mut wanted = None;
     for update in &request.feature_updates {

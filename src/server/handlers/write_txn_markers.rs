@@ -5,6 +5,7 @@
 
 use super::describe_producers::led;
 use crate::ids::ProducerIdentity;
+use crate::machine::access::Operation;
 use crate::machine::transaction_state::Admission;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::marker::Marker;
@@ -17,6 +18,11 @@ use crate::server::error;
 
 /// Handles one WriteTxnMarkers request.
 pub async fn handle(call: &Call, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    let allowed = call.check_cluster(if call.may_cluster(Operation::ClusterAction) {
+        Operation::ClusterAction
+    } else {
+        Operation::Alter
+    });
     let mut markers = Vec::with_capacity(request.markers.len());
     for asked in request.markers {
         let marker = Marker {
@@ -29,8 +35,10 @@ pub async fn handle(call: &Call, request: WriteTxnMarkersRequest) -> WriteTxnMar
         for topic in asked.topics {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for partition_index in topic.partition_indexes {
-                let error_code =
-                    abort(call, &topic.name, partition_index, marker).await.err().unwrap_or(ErrorCode::NONE);
+                let error_code = match allowed {
+                    Ok(()) => abort(call, &topic.name, partition_index, marker).await.err().unwrap_or(ErrorCode::NONE),
+                    Err(code) => code,
+                };
                 partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code });
             }
             topics.push(WritableTxnMarkerTopicResult { name: topic.name, partitions });
@@ -60,6 +68,7 @@ async fn abort(call: &Call, topic: &str, index: i32, marker: Marker) -> Result<(
     }
     let appended = transactions.append_marker(&replica, Admission::ForcedAbort(marker, known.last_offset)).await;
     appended.map_err(|failure| error::submit(&failure))?;
+    call.audit_change(format_args!("aborted: the transaction of producer {} in {topic}-{index}", marker.producer.id));
     tracing::warn!(topic, partition = index, producer = %marker.producer.id, %first, peer = %call.peer, "a client has aborted a hanging transaction");
     Ok(())
 }

@@ -251,6 +251,26 @@ fn topics_that_come_grow_and_go_are_shared_out() {
 }
 
 #[test]
+fn an_expression_matches_only_what_its_member_may_see_and_follows_its_rights() {
+    let mut kit = Kit::new(&[("open", 1), ("secret", 2)]);
+    kit.topics.hide(&[("a", "secret")]);
+    let mut a = Client { topics: vec![], regex: Some(".*"), ..client("a") };
+    let mut b = Client { topics: vec!["secret"], ..client("b") };
+    kit.settle(&mut [&mut a, &mut b]);
+    assert_eq!((a.numbers().len(), b.numbers().len()), (1, 2));
+    kit.take_over();
+    kit.pass(2_000);
+    kit.settle(&mut [&mut b, &mut a]);
+    assert_eq!((a.numbers().len(), b.numbers().len()), (1, 2), "a new coordinator goes by the rights, too");
+    for (hidden, count) in [(&[("a", "secret"), ("a", "open")][..], 0), (&[("a", "secret")], 1)] {
+        kit.topics.hide(hidden);
+        kit.pass(2_000);
+        kit.settle(&mut [&mut a, &mut b]);
+        assert_eq!((a.numbers().len(), b.numbers().len()), (count, 2));
+    }
+}
+
+#[test]
 fn a_topic_that_comes_is_matched_alone_however_many_there_are() {
     const MANY: usize = 300;
     let names: Vec<String> = (0..MANY).map(|at| format!("orders-{at}")).collect();

@@ -12,6 +12,7 @@ use crate::ids::{Timestamp, TopicId};
 use crate::machine::groups::answer::Effects;
 use crate::machine::groups::classic::MemberIdentity;
 use crate::machine::groups::record::{Part, Record};
+use crate::machine::groups::setup::Viewer;
 use crate::machine::groups::{Moment, Now};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::primitive::DecodeError;
@@ -75,6 +76,9 @@ pub struct Group {
     pub(super) subscribers_by_topic: BTreeMap<Text, usize>,
     /// The members' regular expressions: how many members have each, and which topics match.
     pub(super) regexes: BTreeMap<Text, (usize, BTreeSet<Text>)>,
+    /// For each expression, the member with whose rights it is matched, and its client unless that may see all. This is
+    /// not stored: after a load, the first member with the expression that is heard takes the place.
+    pub(super) viewers: BTreeMap<Text, (Text, Option<Viewer>)>,
     /// Expressions whose stored topics are out of date, and when they are stored again.
     pub(super) stale_regexes: BTreeMap<Text, Moment>,
     /// The state of the cluster's topics that `digest` and `regexes` are based on.
@@ -104,6 +108,7 @@ impl Group {
             owners: BTreeMap::new(),
             subscribers_by_topic: BTreeMap::new(),
             regexes: BTreeMap::new(),
+            viewers: BTreeMap::new(),
             stale_regexes: BTreeMap::new(),
             seen: None,
             deadlines: BTreeSet::new(),

@@ -7,7 +7,7 @@ use super::group::{Group, Refusal, refuse};
 use super::member::{Member, STATIC_LEAVE_EPOCH, Timers};
 use super::record::{AssignedPartitions, MemberValue, Partitions};
 use crate::machine::groups::answer::Effects;
-use crate::machine::groups::setup::{GROUP_BYTES_MAX, Limits, Topics};
+use crate::machine::groups::setup::{GROUP_BYTES_MAX, Limits, Topics, Viewer};
 use crate::machine::groups::{Now, Ticket};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::ConsumerGroupHeartbeatResponse;
@@ -49,6 +49,8 @@ pub struct Heartbeat {
     pub client_id: Text,
     /// Its client's address.
     pub client_host: Text,
+    /// Its client, unless that may see all topics.
+    pub viewer: Option<Viewer>,
 }
 
 impl Heartbeat {
@@ -264,6 +266,7 @@ impl Group {
         let before = &self.members[&id].metadata;
         let says = beat.updated_metadata(before);
         let assignor = (says.assignor != before.assignor).then(|| self.assignor());
+        self.note_viewer(&id, &says, beat.viewer.as_ref());
         let expression = beat.compiled.as_ref();
         let reads_others = self.describe_member(now, &id, says, expression, is_new, topics, out);
         let is_shared_otherwise = assignor.is_some_and(|before| before != self.assignor());

@@ -13,7 +13,7 @@ use crate::machine::controller::names::is_internal;
 use crate::machine::groups::Now;
 use crate::machine::groups::answer::Effects;
 use crate::machine::groups::record::Part;
-use crate::machine::groups::setup::{KnownTopic, Topics};
+use crate::machine::groups::setup::{KnownTopic, Topics, Viewer};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 
@@ -62,8 +62,9 @@ fn matches_topic(expression: &regex::Regex, name: &Text) -> bool {
     expression.is_match(name) && is_meant()
 }
 
-fn matching(expression: &regex::Regex, names: &[Text]) -> BTreeSet<Text> {
-    names.iter().filter(|name| matches_topic(expression, name)).cloned().collect()
+/// Whether a topic counts for an expression: it matches, and the viewer may know of it.
+fn counts(expression: &regex::Regex, viewer: Option<&Viewer>, name: &Text, topics: &dyn Topics) -> bool {
+    matches_topic(expression, name) && !viewer.is_some_and(|viewer| topics.is_hidden(name, viewer))
 }
 
 impl Group {
@@ -71,6 +72,20 @@ impl Group {
     pub(super) fn has_room_for_regex(&self, expression: &Text) -> bool {
         let expressed = || self.regexes.values().map(|(_, topics)| topics.len()).sum::<usize>();
         self.regexes.contains_key(expression) || (self.regexes.len() < REGEXES_MAX && expressed() < REGEX_TOPICS_MAX)
+    }
+
+    /// Matches a member's expression with its rights from now on, unless another member lends it its own.
+    pub(super) fn note_viewer(&mut self, id: &Text, says: &MemberValue, viewer: Option<&Viewer>) {
+        let Some(regex) = says.regex.as_ref().filter(|regex| !regex.is_empty()) else { return };
+        let before = self.viewers.get(regex);
+        let has_it = |other: &Text| self.members.get(other).is_some_and(|member| member.regex() == Some(regex));
+        if before.is_some_and(|(other, known)| if other == id { known.as_ref() == viewer } else { has_it(other) }) {
+            return;
+        }
+        if self.regexes.contains_key(regex) && before.and_then(|(_, known)| known.as_ref()) != viewer {
+            self.seen = None;
+        }
+        self.viewers.insert(regex.clone(), (id.clone(), viewer.cloned()));
     }
 
     /// Adds a member's subscription.
@@ -91,7 +106,9 @@ impl Group {
             return;
         }
         let version = topics.version();
-        let found = expression.map(|expression| matching(expression, &topics.names())).unwrap_or_default();
+        let viewer = self.viewers.get(regex).and_then(|(_, viewer)| viewer.as_ref());
+        let matching = |expression| topics.names().into_iter().filter(move |it| counts(expression, viewer, it, topics));
+        let found = expression.into_iter().flat_map(matching).collect();
         self.regexes.insert(regex.clone(), (1, found));
         self.remember_regex(now, regex, version, out);
     }
@@ -110,6 +127,7 @@ impl Group {
         *members -= 1;
         if *members == 0 {
             self.regexes.remove(regex);
+            self.viewers.remove(regex);
             self.stale_regexes.remove(regex);
             out.records.push(tombstone(&self.id, &Part::Regex(regex.clone())));
         }
@@ -172,10 +190,11 @@ impl Group {
         for regex in self.regexes.keys().cloned().collect::<Vec<_>>() {
             // An expression that another version accepted, and that is invalid here, matches nothing.
             let compiled = if there.is_empty() { None } else { compile(&regex).ok() };
+            let viewer = self.viewers.get(&regex).and_then(|(_, viewer)| viewer.as_ref());
             let known = &mut self.regexes.get_mut(&regex).expect("it is one of them").1;
             let mut is_other = gone.iter().filter(|name| known.remove(*name)).count() > 0;
             for name in &there {
-                let stands = compiled.as_ref().is_some_and(|compiled| matches_topic(compiled, name));
+                let stands = compiled.as_ref().is_some_and(|compiled| counts(compiled, viewer, name, topics));
                 is_other |= if stands { known.insert(name.clone()) } else { known.remove(name) };
             }
             if is_other {
@@ -333,7 +352,8 @@ mod tests {
     fn the_clusters_own_topics_have_to_be_meant() {
         let names = ["__consumer_offsets", "_schemas", "orders"].map(Text::from);
         let stands_for = |expression: &str| -> Vec<String> {
-            matching(&compile(expression).unwrap(), &names).iter().map(ToString::to_string).collect()
+            let compiled = compile(expression).unwrap();
+            names.iter().filter(|name| matches_topic(&compiled, name)).map(ToString::to_string).collect()
         };
         assert_eq!(stands_for("__consumer_offsets"), ["__consumer_offsets"]);
         assert_eq!(stands_for("_.*"), ["__consumer_offsets", "_schemas"]);

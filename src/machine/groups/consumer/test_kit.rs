@@ -10,7 +10,7 @@ use super::super::offsets::Commit;
 use super::super::record::Committed;
 use super::super::shard::GroupShard;
 use super::super::test_topics::TestTopics;
-use super::super::{Answer, Effects, Limits, Moment, Now, Ticket, Topics};
+use super::super::{Answer, Effects, Limits, Moment, Now, Ticket, Topics, Viewer};
 use super::Heartbeat;
 use super::heartbeat::PendingHeartbeat;
 use super::record::Partitions;
@@ -80,6 +80,7 @@ impl Client {
             owned: Some(if joins { Partitions::new() } else { self.has.clone() }),
             client_id: "client".into(),
             client_host: "/127.0.0.1".into(),
+            viewer: Some(Viewer { principal: self.id.into(), address: [127, 0, 0, 1].into() }),
         }
     }
 

@@ -1,0 +1,157 @@
+//! Writes the audit log's lines to their file or topic. Lines that may not have arrived are written again.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::error::BrokerError;
+use super::retry::LoggedReason;
+use crate::cluster::calls;
+use crate::config::Config;
+use crate::machine::controller::Controller;
+use crate::machine::controller::names::{check_name, is_internal};
+use crate::machine::controller::topics::{NewTopic, TopicDefaults};
+use crate::protocol::batch::check_client_header;
+use crate::protocol::compression::Compression;
+use crate::protocol::record::{BatchBuilder, NewRecord};
+use crate::replica::{Replica, Waited};
+use crate::security::Security;
+use crate::server::Context;
+use crate::server::configs::default_replication_factor;
+
+const APPEND_PATIENCE: Duration = Duration::from_secs(5);
+const AGAIN_AFTER: Duration = Duration::from_millis(200);
+/// How long a stop waits for queued lines.
+const STOP_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Where lines go.
+pub(super) enum Sink {
+    File(PathBuf),
+    Topic(String),
+}
+
+impl Sink {
+    /// Checks that lines can go where the configuration says.
+    pub(super) fn open(config: &Config) -> Result<Option<Self>, BrokerError> {
+        let refused = |why: String| Err(BrokerError::Security(why));
+        match (&config.audit.file, &config.audit.topic) {
+            (Some(path), _) => match open(path) {
+                Ok(_) => Ok(Some(Self::File(path.clone()))),
+                Err(error) => refused(format!("audit.file: open {}: {error}", path.display())),
+            },
+            (None, Some(name)) if check_name(name).is_err() || is_internal(name) => {
+                refused(format!("audit.topic: {name:?} cannot be the name of a topic"))
+            }
+            (None, topic) => Ok(topic.clone().map(Self::Topic)),
+        }
+    }
+
+    /// Writes lines for as long as the broker runs.
+    pub(super) async fn run(self, context: Arc<Context>) {
+        let Some(audit) = &context.security.audit else { return };
+        let mut logged = LoggedReason::default();
+        loop {
+            let lines = audit.oldest().await;
+            let count = lines.len();
+            let written = match &self {
+                Self::File(path) => to_file(path.clone(), lines).await,
+                Self::Topic(name) => to_topic(&context, name, &lines).await,
+            };
+            match written {
+                Ok(()) => {
+                    audit.written(count);
+                    logged = LoggedReason::default();
+                }
+                Err(why) => {
+                    if logged.is_news(&why) {
+                        tracing::warn!(why, "audit lines cannot be written now, and are kept in memory");
+                    }
+                    sleep(AGAIN_AFTER).await;
+                }
+            }
+        }
+    }
+}
+
+/// Waits a while until all lines are written.
+pub(super) async fn drain(security: &Security) {
+    if let Some(audit) = &security.audit
+        && timeout(STOP_PATIENCE, audit.drained()).await.is_err()
+    {
+        tracing::warn!("the last audit lines could not be written before the stop");
+    }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+/// The file is opened each time, so that it can be rotated by renaming it.
+async fn to_file(path: PathBuf, lines: Vec<String>) -> Result<(), String> {
+    let append = move || {
+        let mut file = open(&path)?;
+        let before = file.metadata()?;
+        // Half a line would spoil the next one, too.
+        file.write_all((lines.join("\n") + "\n").as_bytes()).inspect_err(|_| drop(file.set_len(before.len())))?;
+        // A pipe or a terminal has nothing to sync.
+        if before.is_file() { file.sync_data() } else { Ok(()) }
+    };
+    tokio::task::spawn_blocking(append).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}
+
+/// All lines go to the first partition.
+async fn to_topic(context: &Context, name: &str, lines: &[String]) -> Result<(), String> {
+    if context.controller.topic_id(name).is_none() {
+        create(context, name).await?;
+    }
+    let id = context.controller.partition(name, 0).ok_or("the topic is gone")?;
+    context.controller.wait_served(APPEND_PATIENCE, || context.leader(id).is_some()).await;
+    let (leader, _) = context.leader(id).ok_or("the topic has no leader")?;
+    let (mut batch, timestamp) = (BatchBuilder::new(Compression::None), context.clock.now().0);
+    for line in lines {
+        batch.push(&NewRecord { timestamp, value: Some(line.as_bytes()), ..NewRecord::default() });
+    }
+    let is_committed = match context.node.peers().link(leader).filter(|_| leader != context.broker) {
+        Some(link) => calls::append_audit(&link, id, batch.build()).await.map_err(|error| error.to_string())?,
+        None => append_here(context.replicas.get(id), batch.build()).await,
+    };
+    if is_committed { Ok(()) } else { Err("the topic takes no writes, or is compacted".to_owned()) }
+}
+
+async fn create(context: &Context, name: &str) -> Result<(), String> {
+    let topic = [NewTopic {
+        name: name.to_owned(),
+        partitions: 1,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        configs: Vec::new(),
+        id: context.draw_topic_id(),
+        start: context.draw_start(),
+    }];
+    let alive = context.alive();
+    let decide = |controller: &Controller| {
+        if controller.topic(name).is_some() {
+            return Ok((Vec::new(), ()));
+        }
+        let replication_factor =
+            context.topics.replication_factor.unwrap_or_else(|| default_replication_factor(controller));
+        let defaults = TopicDefaults { partitions: 1, replication_factor };
+        let decided = controller.decide_create_topics(&topic, defaults, &|broker| alive.contains(&broker));
+        decided.into_iter().map(|made| made.map(|made| made.record)).collect::<Result<Vec<_>, _>>().map(|it| (it, ()))
+    };
+    context.controller.change(decide).await.map_err(|error| format!("create the topic: {error}"))
+}
+
+/// Appends a batch of lines, which have no keys. Returns whether it is committed.
+pub(super) async fn append_here(replica: Option<Arc<Replica>>, batch: Bytes) -> bool {
+    let replica = replica.filter(|replica| !replica.coordinates() && !replica.config().compact);
+    let (Some(replica), Ok(header)) = (replica, check_client_header(&batch)) else { return false };
+    let outcome = replica.append(batch, header).await.outcome(Some(Instant::now() + APPEND_PATIENCE)).await;
+    matches!(outcome, Waited::Outcome(Ok(_)))
+}

@@ -1,0 +1,114 @@
+//! This broker's listeners for clients, and which of its ports let every client in.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::error::BrokerError;
+use crate::config::{Config, Listener, PeerTls, Protocol};
+use crate::ids::BrokerId;
+use crate::machine::access::{AdvertisedListener, Change};
+use crate::machine::controller::{Controller, Level, Record};
+use crate::net::{self, Network};
+use crate::server::listener::OpenListener;
+
+const HOW_TO_CLOSE: &str = "\
+Run `ottla cluster certs`, and close them with
+    in [kafka]:     protocol = \"SASL_SSL\"
+    in [tls]:       dir = \"/etc/ottla/certs\"
+    in [security]:  admin_password = \"file:/etc/ottla/admin.password\"
+or say that it is meant, with
+    in [security]:  open = true";
+
+/// The listeners, bound, the first one first.
+pub(super) struct Listeners {
+    pub(super) all: Vec<Arc<OpenListener>>,
+    pub(super) sockets: Vec<Box<dyn net::Listener>>,
+}
+
+fn not_listening(listener: &Listener, source: std::io::Error) -> BrokerError {
+    BrokerError::Listen { address: listener.listen.to_string(), what: "Kafka clients", source }
+}
+
+impl Listeners {
+    /// Binds all addresses. Clients are refused there until [`Listeners::open`].
+    pub(super) async fn bind(config: &Config, network: &dyn Network) -> Result<Self, BrokerError> {
+        let (mut all, mut sockets) = (Vec::new(), Vec::new());
+        for config in config.kafka.all_listeners() {
+            let socket =
+                network.bind(&config.listen.to_string()).await.map_err(|error| not_listening(&config, error))?;
+            let advertised = config.advertised(socket.local_addr().port());
+            all.push(Arc::new(OpenListener { advertised, config, strangers: 0.into() }));
+            sockets.push(socket);
+        }
+        Ok(Self { all, sockets })
+    }
+
+    pub(super) fn open(&self) -> Result<(), BrokerError> {
+        self.each().try_for_each(|(listener, socket)| socket.open().map_err(|error| not_listening(listener, error)))
+    }
+
+    pub(super) fn addresses(&self) -> Vec<(String, SocketAddr)> {
+        self.each().map(|(listener, socket)| (listener.name.clone(), socket.local_addr())).collect()
+    }
+
+    fn each(&self) -> impl Iterator<Item = (&Listener, &dyn net::Listener)> {
+        self.all.iter().zip(&self.sockets).map(|(listener, socket)| (&listener.config, &**socket))
+    }
+
+    /// The record that tells the other brokers of these listeners, unless they know them.
+    pub(super) fn decide(&self, controller: &Controller, broker: BrokerId) -> Result<Option<Record>, String> {
+        let advertised = |it: &Arc<OpenListener>| AdvertisedListener {
+            name: it.config.name.clone(),
+            host: it.advertised.host.clone(),
+            port: it.advertised.port,
+        };
+        let listeners = match &self.all[..] {
+            [only] if only.config.name == Protocol::Plaintext.name() => Vec::new(),
+            all => all.iter().map(advertised).collect(),
+        };
+        if controller.access().listeners.get(&broker).map_or(&[][..], Vec::as_slice) == listeners {
+            return Ok(None);
+        }
+        if controller.level() < Level::SECURITY {
+            return Err("the cluster's level allows one PLAINTEXT listener only: start with that, and run `ottla cluster upgrade` first".to_owned());
+        }
+        Ok(Some(Record::Access(Change::Listeners(broker, listeners))))
+    }
+
+    /// Names the ports at which a stranger on another machine may do everything; `None` if there are none, or that is meant.
+    fn open_ports(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) -> Option<String> {
+        let is_enforced = is_enforced && !config.security.super_users.iter().any(|user| user == "User:ANONYMOUS");
+        let open =
+            self.each().filter(|(listener, socket)| socket.is_public() && !listener.authenticates() && !is_enforced);
+        let mut open: Vec<String> = open.map(|(it, _)| format!("{} ({}, for clients)", it.listen, it.name)).collect();
+        if is_cluster_public && config.peer_tls() != PeerTls::Required {
+            open.push(format!("{} (for brokers)", config.cluster.listen));
+        }
+        (!open.is_empty() && !config.security.open).then(|| open.join(" and "))
+    }
+
+    /// Checks that a new cluster would be closed to strangers.
+    pub(super) fn may_found(&self, config: &Config, is_cluster_public: bool) -> Result<(), BrokerError> {
+        let Some(open) = self.open_ports(config, is_cluster_public, config.security.has_super_user()) else {
+            return Ok(());
+        };
+        Err(BrokerError::Security(format!(
+            "no cluster is founded with ports that let every client on other machines in: {open}. {HOW_TO_CLOSE}"
+        )))
+    }
+
+    /// Warns of what is open in a cluster that exists.
+    pub(super) fn warn_if_open(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) {
+        if let Some(open) = self.open_ports(config, is_cluster_public, is_enforced) {
+            tracing::warn!(
+                "OPEN TO STRANGERS: every client that reaches {open} may read, change and delete everything. \
+                 docs/security.md tells how to close a running cluster; security.open = true says that it is meant"
+            );
+        }
+        if !is_enforced && config.security.has_super_user() {
+            tracing::warn!(
+                "ACLs do not count yet, so every client that gets in may do everything: run `ottla acl enforce`"
+            );
+        }
+    }
+}

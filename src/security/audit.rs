@@ -1,0 +1,174 @@
+//! The audit log's lines, from the requests that cause them to the task that writes them. No request waits for it.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use serde::Serialize;
+use time::OffsetDateTime;
+use tokio::sync::watch;
+
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::ids::Timestamp;
+use crate::machine::access::NAME_BYTES_MAX;
+use crate::metrics::SecurityMetrics;
+
+/// While the writer lags, lines that any client can cause are queued up to the first size, changes up to the second.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
+const QUEUED_WITH_CHANGES_BYTES_MAX: usize = 64 << 20;
+/// What is written at a time: it fits a topic's default batch.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// What a client did. Fields without a value are left out.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Event<'a> {
+    /// `login`, `access` or `change`.
+    pub event: &'static str,
+    /// Whether it was allowed.
+    pub allowed: bool,
+    /// Who the client is; after a refused login, who it claimed to be.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub principal: &'a str,
+    /// Where it connects from.
+    pub address: Option<SocketAddr>,
+    /// The listener's name.
+    pub listener: &'a str,
+    /// What it calls itself.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub client_id: &'a str,
+    /// The request.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub api: &'a str,
+    /// The operation that was checked.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub operation: &'a str,
+    /// The kind of resource.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub resource_type: &'a str,
+    /// Its name.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub resource: &'a str,
+    /// The login's mechanism and why it failed, or the change.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub detail: &'a str,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    time: String,
+    broker: i32,
+    #[serde(flatten)]
+    event: Event<'a>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    lines: VecDeque<String>,
+    bytes: usize,
+}
+
+/// The queue of lines.
+pub struct Audit {
+    broker: i32,
+    sample: u64,
+    accesses: AtomicU64,
+    queue: watch::Sender<Queue>,
+    clock: Arc<dyn Clock>,
+    metrics: SecurityMetrics,
+}
+
+impl Audit {
+    pub(super) fn new(config: &Config, clock: &Arc<dyn Clock>, metrics: &SecurityMetrics) -> Option<Self> {
+        (config.audit.file.is_some() || config.audit.topic.is_some()).then(|| Self {
+            broker: config.broker.id.0,
+            sample: config.audit.sample.into(),
+            accesses: AtomicU64::new(0),
+            queue: watch::Sender::default(),
+            clock: Arc::clone(clock),
+            metrics: metrics.clone(),
+        })
+    }
+
+    /// Counts an allowed access to data, and returns whether it is one of the sample.
+    #[must_use]
+    pub fn is_sampled(&self) -> bool {
+        // Scrambled, so that a client's rhythm does not hide one of its requests for ever.
+        let number = self.accesses.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        u64::MAX.checked_div(self.sample).is_some_and(|share| number <= share)
+    }
+
+    /// Queues a line. That of an administrator's change has room even if others are dropped.
+    pub fn record(&self, mut event: Event<'_>, is_change: bool) {
+        let limit = if is_change { QUEUED_WITH_CHANGES_BYTES_MAX } else { QUEUED_BYTES_MAX };
+        if self.queue.borrow().bytes >= limit {
+            self.metrics.audit_dropped.inc();
+            return;
+        }
+        for text in [&mut event.principal, &mut event.client_id, &mut event.resource] {
+            *text = &text[..text.floor_char_boundary(NAME_BYTES_MAX)];
+        }
+        event.detail = &event.detail[..event.detail.floor_char_boundary(8 * NAME_BYTES_MAX)];
+        let line = Line { time: rfc_3339(self.clock.now()), broker: self.broker, event };
+        let line = serde_json::to_string(&line).expect("it has only texts and numbers");
+        self.queue.send_modify(|queue| {
+            queue.bytes += line.len();
+            queue.lines.push_back(line);
+        });
+    }
+
+    /// Waits for lines, and returns the oldest. They stay queued until they are [written](Audit::written).
+    pub async fn oldest(&self) -> Vec<String> {
+        let mut queue = self.queue.subscribe();
+        let Ok(queue) = queue.wait_for(|queue| !queue.lines.is_empty()).await else { return Vec::new() };
+        let mut bytes = 0;
+        let fits = |line: &&String| {
+            bytes += line.len();
+            bytes <= BATCH_BYTES
+        };
+        queue.lines.iter().take_while(fits).cloned().collect()
+    }
+
+    /// Notes that so many of the oldest lines are written.
+    pub fn written(&self, lines: usize) {
+        self.queue.send_modify(|queue| queue.bytes -= queue.lines.drain(..lines).map(|line| line.len()).sum::<usize>());
+        self.metrics.audit_written.inc_by(lines as u64);
+    }
+
+    /// Waits until no line is queued.
+    pub async fn drained(&self) {
+        drop(self.queue.subscribe().wait_for(|queue| queue.lines.is_empty()).await);
+    }
+}
+
+fn rfc_3339(time: Timestamp) -> String {
+    let at = OffsetDateTime::from_unix_timestamp(time.0.div_euclid(1000)).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.to_hms());
+    let (month, ms) = (u8::from(month), time.0.rem_euclid(1000));
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::SystemClock;
+
+    #[tokio::test]
+    async fn a_flood_of_refusals_is_bounded_and_leaves_room_for_changes() {
+        let (mut config, metrics) = (Config::default(), SecurityMetrics::default());
+        config.audit.topic = Some("audit".to_owned());
+        let audit = Audit::new(&config, &(Arc::new(SystemClock) as _), &metrics).unwrap();
+        let name = "\n".repeat(1 << 20);
+        while metrics.audit_dropped.get() == 0 {
+            audit.record(Event { event: "access", resource: &name, client_id: &name, ..Event::default() }, false);
+        }
+        audit.record(Event { event: "change", ..Event::default() }, true);
+        assert!(audit.queue.borrow().lines.back().unwrap().contains("change"));
+        let oldest = audit.oldest().await;
+        assert!(!oldest.is_empty() && oldest.iter().all(|line| !line.contains('\n') && line.len() < 5000));
+        let sampled = (0..100_000).filter(|_| audit.is_sampled()).count();
+        assert!((95..=105).contains(&sampled), "{sampled}");
+        assert_eq!(rfc_3339(Timestamp(1_709_210_096_007)), "2024-02-29T12:34:56.007Z");
+    }
+}

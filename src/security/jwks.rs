@@ -1,0 +1,154 @@
+//! An issuer's public keys, from a file or a URL. While the issuer is away, the last ones stay in use.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper::{Request, Uri, header};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use tokio::time::{Instant, timeout};
+
+use super::reloaded::{FILE_BYTES_MAX, Reloaded};
+use super::tls;
+use super::token::{Claims, Keys, Refused};
+use crate::config::Oauth;
+use crate::ids::Timestamp;
+use crate::net::Network;
+use crate::sync::Mutex;
+
+/// How long a key that the issuer has withdrawn is still accepted.
+const REFRESH_AFTER: Duration = Duration::from_secs(300);
+/// A token with an unknown key has the keys fetched again, but not more often than this. So has a failure.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Checks tokens.
+pub(super) struct Issuer {
+    rules: Oauth,
+    source: Source,
+}
+
+enum Source {
+    File(Reloaded<Keys>),
+    Url(Remote),
+}
+
+struct Remote {
+    url: Uri,
+    tls: Option<Arc<ClientConfig>>,
+    network: Arc<dyn Network>,
+    keys: Mutex<Arc<Keys>>,
+    /// When the last fetch ended, and whether it brought keys. Held during a fetch.
+    last: tokio::sync::Mutex<Option<(Instant, bool)>>,
+}
+
+impl Issuer {
+    /// Blocks.
+    pub(super) fn open(oauth: &Oauth, network: &Arc<dyn Network>) -> Result<Option<Self>, String> {
+        let Some(place) = &oauth.jwks else { return Ok(None) };
+        let source = if place.starts_with("https://") || place.starts_with("http://") {
+            let url = place.parse::<Uri>().ok().filter(|url| url.host().is_some()).ok_or("oauth.jwks: it is no URL")?;
+            let tls = place.starts_with("https://").then(|| tls::client_config(None, None)).transpose()?;
+            if tls.is_none() {
+                tracing::warn!("oauth.jwks is fetched without TLS: a host on the way can sign in as any user");
+            }
+            Source::Url(Remote {
+                url,
+                tls,
+                network: Arc::clone(network),
+                keys: Mutex::default(),
+                last: Default::default(),
+            })
+        } else {
+            let path = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")).unwrap_or(place);
+            Source::File(Reloaded::open("oauth.jwks", vec![path.into()], |files| Keys::parse(&files[0]))?)
+        };
+        Ok(Some(Self { rules: oauth.clone(), source }))
+    }
+
+    pub(super) async fn check(&self, token: &str, now: Timestamp) -> Result<Claims, Refused> {
+        let remote = match &self.source {
+            Source::File(keys) => return keys.get().check(token, &self.rules, now),
+            Source::Url(remote) => remote,
+        };
+        match remote.keys().check(token, &self.rules, now) {
+            Err(Refused::UnknownKey) => {
+                remote.refresh(RETRY_AFTER).await;
+                remote.keys().check(token, &self.rules, now)
+            }
+            checked => checked,
+        }
+    }
+
+    /// Reads a file again. Returns whether it is in use. Blocks.
+    pub(super) fn reload(&self) -> bool {
+        match &self.source {
+            Source::File(keys) => keys.reload(),
+            Source::Url(_) => true,
+        }
+    }
+
+    /// Fetches keys if that is due. Returns whether the last fetch has brought any.
+    pub(super) async fn refresh(&self) -> bool {
+        match &self.source {
+            Source::File(_) => true,
+            Source::Url(remote) => remote.refresh(REFRESH_AFTER).await,
+        }
+    }
+}
+
+impl Remote {
+    fn keys(&self) -> Arc<Keys> {
+        Arc::clone(&self.keys.lock())
+    }
+
+    async fn refresh(&self, after: Duration) -> bool {
+        let mut last = self.last.lock().await;
+        let before = match *last {
+            Some((at, is_good)) if at.elapsed() < if is_good { after } else { RETRY_AFTER } => return is_good,
+            last => last.is_none_or(|(_, is_good)| is_good),
+        };
+        let fetched = timeout(PATIENCE, Box::pin(self.fetch())).await.unwrap_or_else(|_| Err("no answer".into()));
+        *last = Some((Instant::now(), fetched.is_ok()));
+        match fetched {
+            Ok(keys) => *self.keys.lock() = Arc::new(keys),
+            Err(error) if before => {
+                tracing::warn!(host = self.url.host(), %error, "oauth.jwks cannot be fetched: the last keys stay in use");
+            }
+            Err(_) => {}
+        }
+        last.is_some_and(|(_, is_good)| is_good)
+    }
+
+    async fn fetch(&self) -> Result<Keys, Box<dyn Error + Send + Sync>> {
+        let (host, port) = (self.url.host().unwrap_or_default(), self.url.port_u16());
+        let address = format!("{host}:{}", port.unwrap_or(if self.tls.is_some() { 443 } else { 80 }));
+        let mut connection = self.network.connect(&address).await?;
+        if let Some(config) = &self.tls {
+            let name = tls::server_name(host.trim_matches(['[', ']']))?;
+            connection = tls::connect(Arc::clone(config), name, connection).await?;
+        }
+        let both = TokioIo::new(tokio::io::join(connection.reader, connection.writer));
+        let (mut sender, driver) = hyper::client::conn::http1::handshake(both).await?;
+        let request = Request::get(self.url.path_and_query().map_or("/", |path| path.as_str()))
+            .header(header::HOST, if port.is_some() { address.as_str() } else { host })
+            .header(header::USER_AGENT, "ottla")
+            .header(header::CONNECTION, "close")
+            .body(Empty::<Bytes>::new())?;
+        let (body, _) = tokio::join!(read_body(sender.send_request(request)), driver);
+        Ok(Keys::parse(&body?)?)
+    }
+}
+
+async fn read_body(
+    response: impl Future<Output = hyper::Result<hyper::Response<hyper::body::Incoming>>>,
+) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
+    let response = response.await?;
+    if !response.status().is_success() {
+        return Err(format!("the answer is {}", response.status()).into());
+    }
+    Ok(Limited::new(response.into_body(), FILE_BYTES_MAX).collect().await?.to_bytes())
+}

@@ -1,0 +1,26 @@
+//! Who a client or a broker is, and what is written down about it (decision 21). What it may do is in
+//! [`crate::machine::access`].
+//!
+//! - TLS: [`tls`] (certificates, handshakes), [`peers`] (between brokers), `subject` (a certificate's name),
+//!   [`authority`] (makes certificates).
+//! - SASL: [`sasl`] (the exchange), [`scram`], `passwords`, `token` and `jwks` (OAUTHBEARER).
+//! - [`audit`]: the queue of audit lines. [`buckets`]: rates. `reloaded`: what is read from files that change.
+
+pub mod audit;
+pub mod authority;
+pub mod buckets;
+mod jwks;
+mod passwords;
+pub mod peers;
+mod principal;
+mod reloaded;
+pub mod sasl;
+pub mod scram;
+mod state;
+mod subject;
+pub mod tls;
+mod token;
+
+pub use passwords::ADMIN;
+pub use principal::Principal;
+pub use state::Security;

@@ -1,0 +1,110 @@
+//! Checks passwords, so that guessing is slow and leaves other users alone.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::buckets::{Bucket, Buckets};
+use super::reloaded::{self, Reloaded};
+use super::scram;
+use crate::config::Secret;
+use crate::machine::access::{Credential, ScramHash};
+
+/// The user whose password the configuration names.
+pub const ADMIN: &str = "admin";
+/// Wrong passwords each second for one user from one address. Further attempts wait.
+const FAILURES_A_SECOND: f64 = 10.0;
+
+/// Finds a credential in the controller's state.
+pub(super) type Stored<'a> = &'a (dyn Fn(&str, ScramHash) -> Option<Credential> + Sync);
+
+pub(super) struct Passwords {
+    pub(super) admin: Option<Reloaded<Vec<(ScramHash, Credential)>>>,
+    failures: Buckets,
+    /// Held while a password is hashed: logins take one core at most.
+    hashing: tokio::sync::Mutex<()>,
+}
+
+impl Passwords {
+    /// Blocks.
+    pub(super) fn open(admin_password: Option<&Secret>) -> Result<Self, String> {
+        let credentials = |password: &str| {
+            let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
+            let of =
+                |hash| scram::credential(hash, &scram::salted_password(hash, password, &salt, rounds), &salt, rounds);
+            ScramHash::ALL.iter().map(|hash| (*hash, of(*hash))).collect::<Vec<_>>()
+        };
+        let admin = admin_password.map(|place| reloaded::secret("security.admin_password", place, credentials));
+        Ok(Self { admin: admin.transpose()?, failures: Buckets::default(), hashing: Default::default() })
+    }
+
+    /// Whether the configuration has this user's password. It then has no other.
+    pub(super) fn is_configured(&self, user: &str) -> bool {
+        user == ADMIN && self.admin.is_some()
+    }
+
+    pub(super) fn credential(&self, stored: Stored<'_>, user: &str, hash: ScramHash) -> Option<Credential> {
+        match self.admin.as_ref().filter(|_| user == ADMIN) {
+            Some(admin) => admin.get().iter().find(|(of, _)| *of == hash).map(|(_, known)| known.clone()),
+            None => stored(user, hash),
+        }
+    }
+
+    /// Whether the password fits one of these credentials of the user.
+    pub(super) async fn check(
+        &self,
+        address: IpAddr,
+        user: &str,
+        known: Vec<(ScramHash, Credential)>,
+        password: &str,
+    ) -> bool {
+        let bucket = self.bucket(address, user);
+        // Attempts that have waited for their turn together must not all count as the first.
+        let _turn = loop {
+            self.await_attempt(bucket).await;
+            let turn = self.hashing.lock().await;
+            if self.failures.debt(bucket, Instant::now()).is_zero() {
+                break turn;
+            }
+        };
+        let password = password.to_owned();
+        let fits = move || known.iter().any(|(hash, known)| scram::is_password(*hash, known, &password));
+        let fits = tokio::task::spawn_blocking(fits).await.unwrap_or(false);
+        self.failures.take(bucket, if fits { 0.0 } else { 1.0 }, Instant::now());
+        fits
+    }
+
+    /// Checks a SCRAM proof, which takes no time, at the same pace as passwords.
+    pub(super) async fn prove<T>(&self, address: IpAddr, user: &str, verify: impl FnOnce() -> Option<T>) -> Option<T> {
+        let bucket = self.bucket(address, user);
+        self.await_attempt(bucket).await;
+        let proved = verify();
+        self.failures.take(bucket, if proved.is_some() { 0.0 } else { 1.0 }, Instant::now());
+        proved
+    }
+
+    fn bucket(&self, address: IpAddr, user: &str) -> Bucket {
+        self.failures.of((address, user), FAILURES_A_SECOND, Duration::from_secs(1))
+    }
+
+    async fn await_attempt(&self, bucket: Bucket) {
+        while let Some(debt) = Some(self.failures.debt(bucket, Instant::now())).filter(|debt| !debt.is_zero()) {
+            sleep(debt).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_thousand_guesses_at_once_take_their_time_and_hold_up_no_other_user() {
+        let (passwords, began, address) = (Passwords::open(None).unwrap(), Instant::now(), [127, 0, 0, 1].into());
+        let guesses = futures::future::join_all((0..1000).map(|_| passwords.prove(address, "ann", || None::<()>)));
+        let (_, waited) = tokio::join!(guesses, passwords.prove(address, "bob", || Some(began.elapsed())));
+        assert_eq!(waited, Some(Duration::ZERO));
+        assert!(began.elapsed() >= Duration::from_secs(98), "{:?}", began.elapsed());
+    }
+}

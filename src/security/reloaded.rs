@@ -1,0 +1,103 @@
+//! A value that is made from files, and made anew when they change. Files that are no good leave the last value in use.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::config::{Secret, lenient};
+use crate::sync::Mutex;
+
+/// No certificate chain or set of keys is larger.
+pub(super) const FILE_BYTES_MAX: usize = 4 << 20;
+
+type Parse<T> = Box<dyn Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync>;
+
+pub(super) struct Reloaded<T> {
+    /// The key of the configuration.
+    key: &'static str,
+    paths: Vec<PathBuf>,
+    parse: Parse<T>,
+    state: Mutex<State<T>>,
+}
+
+struct State<T> {
+    value: Arc<T>,
+    /// What the value was made from.
+    files: Vec<Vec<u8>>,
+    /// Why the present files are not used.
+    failure: Option<String>,
+}
+
+impl<T> Reloaded<T> {
+    /// Reads the files for the first time. Blocks.
+    pub(super) fn open(
+        key: &'static str,
+        paths: Vec<PathBuf>,
+        parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        let files = read_all(&paths).map_err(|why| format!("{key}: {why}"))?;
+        let value = Arc::new(parse(&files).map_err(|why| format!("{key}: {why}"))?);
+        Ok(Self { key, paths, parse: Box::new(parse), state: Mutex::new(State { value, files, failure: None }) })
+    }
+
+    pub(super) fn get(&self) -> Arc<T> {
+        Arc::clone(&self.state.lock().value)
+    }
+
+    /// Reads the files again, and returns whether they are in use. Blocks. One caller at a time.
+    pub(super) fn reload(&self) -> bool {
+        let read = read_all(&self.paths).and_then(|files| {
+            let is_same = self.state.lock().files == files;
+            if is_same { Ok(None) } else { Ok(Some(((self.parse)(&files)?, files))) }
+        });
+        let failure = read.as_ref().err().cloned();
+        let before = std::mem::replace(&mut self.state.lock().failure, failure.clone());
+        match read {
+            Ok(None) => {}
+            Ok(Some((value, files))) => {
+                *self.state.lock() = State { value: Arc::new(value), files, failure: None };
+                tracing::info!(key = self.key, "changed files are in use");
+            }
+            Err(why) if before != failure => {
+                tracing::warn!(key = self.key, why, "changed files cannot be used: the last good ones stay in use");
+            }
+            Err(_) => {}
+        }
+        failure.is_none()
+    }
+}
+
+/// Reads a secret, and makes a value of it. A file's line end does not belong to it.
+pub(super) fn secret<T>(
+    key: &'static str,
+    place: &Secret,
+    make: impl Fn(&str) -> T + Send + Sync + 'static,
+) -> Result<Reloaded<T>, String> {
+    let make = move |text: &str| match text.trim_end_matches(['\r', '\n']) {
+        "" => Err("the secret is empty".to_owned()),
+        text => Ok(make(text)),
+    };
+    match place.clone() {
+        Secret::File(path) => Reloaded::open(key, vec![path], move |files| {
+            make(&lenient::decode(&files[0]).map_err(|_| "the file is not UTF-8".to_owned())?)
+        }),
+        Secret::Env(name) => Reloaded::open(key, Vec::new(), move |_| {
+            make(&std::env::var(&name).map_err(|_| format!("the variable {name} is not set, or not UTF-8"))?)
+        }),
+    }
+}
+
+fn read_all(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
+    paths.iter().map(|path| read(path)).collect()
+}
+
+/// Reads a small file. The error names it.
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    match read {
+        Ok(..=FILE_BYTES_MAX) => Ok(bytes),
+        Ok(_) => Err(format!("{} is larger than {FILE_BYTES_MAX} bytes", path.display())),
+        Err(error) => Err(format!("read {}: {error}", path.display())),
+    }
+}

@@ -1,0 +1,213 @@
+//! One SASL exchange on the broker's end: a client's messages in, challenges and at last its principal out.
+
+use std::net::IpAddr;
+
+use super::passwords::Stored;
+use super::principal::Principal;
+use super::scram::{self, Challenged, ClientFirst};
+use super::state::Security;
+use crate::config::Mechanism;
+use crate::ids::Timestamp;
+use crate::machine::access::{NAME_BYTES_MAX, ScramHash};
+
+/// The longest message with a password or a proof.
+const MESSAGE_BYTES_MAX: usize = 8 << 10;
+/// What a client is told of a refused token (RFC 7628). The log says why.
+const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
+const OTHER_NAME: &str = "Authentication failed: Client requested an authorization id that is different from username";
+
+/// An exchange that is not over.
+pub struct Exchange {
+    mechanism: Mechanism,
+    state: State,
+}
+
+enum State {
+    First,
+    Proof(String, Challenged),
+    /// The client has been told that its token is refused, and has to confirm that.
+    Refused(Failure),
+}
+
+/// What an exchange needs of its broker.
+#[derive(Clone, Copy)]
+pub struct Setting<'a> {
+    /// The broker's secrets and keys.
+    pub security: &'a Security,
+    /// Finds a user's credential in the controller's state.
+    pub stored: Stored<'a>,
+    /// The client's address.
+    pub address: IpAddr,
+    /// The time of day.
+    pub now: Timestamp,
+}
+
+/// What follows a client's message.
+pub enum Step {
+    /// The client has to answer this.
+    Challenge(String, Exchange),
+    /// The client has proved who it is, and is sent this.
+    Done(String, Login),
+}
+
+/// A client that has signed in.
+#[derive(Debug)]
+pub struct Login {
+    /// Who it is.
+    pub principal: Principal,
+    /// When its token expires.
+    pub ends: Option<Timestamp>,
+}
+
+/// Why a client is refused.
+#[derive(Debug)]
+pub struct Failure {
+    /// What the client is told, if more than that its credentials are invalid.
+    pub told: Option<String>,
+    /// The user that it claimed to be.
+    pub user: Option<String>,
+    /// What the operator is told.
+    pub why: String,
+}
+
+impl Failure {
+    /// A failure of which the client learns nothing more.
+    #[must_use]
+    pub fn new(why: &str) -> Self {
+        Self { told: None, user: None, why: why.to_owned() }
+    }
+
+    /// Has the client told this.
+    #[must_use]
+    pub fn telling(self, told: &str) -> Self {
+        Self { told: Some(told.to_owned()), ..self }
+    }
+
+    fn of(user: &str, why: &str) -> Self {
+        Self { user: Some(user[..user.floor_char_boundary(NAME_BYTES_MAX)].to_owned()), ..Self::new(why) }
+    }
+}
+
+impl Exchange {
+    /// Begins an exchange.
+    #[must_use]
+    pub const fn new(mechanism: Mechanism) -> Self {
+        Self { mechanism, state: State::First }
+    }
+
+    /// Its mechanism.
+    #[must_use]
+    pub const fn mechanism(&self) -> Mechanism {
+        self.mechanism
+    }
+
+    /// Why the client's token was refused. It still has to answer that, but may hang up instead.
+    #[must_use]
+    pub const fn refusal(&self) -> Option<&Failure> {
+        if let State::Refused(failure) = &self.state { Some(failure) } else { None }
+    }
+
+    /// Takes the client's next message.
+    ///
+    /// # Errors
+    /// If the client is refused. The exchange is over then.
+    pub async fn step(self, setting: Setting<'_>, message: &[u8]) -> Result<Step, Failure> {
+        let Self { mechanism, state } = self;
+        if let State::Refused(failure) = state {
+            return Err(failure);
+        }
+        let is_short = mechanism == Mechanism::OauthBearer || message.len() <= MESSAGE_BYTES_MAX;
+        let message = std::str::from_utf8(message).ok().filter(|_| is_short);
+        let message = message.ok_or_else(|| Failure::new("a message is too long, or not UTF-8"))?;
+        let next = |(challenge, state)| Step::Challenge(challenge, Self { mechanism, state });
+        match (state, mechanism) {
+            (State::Proof(user, challenged), _) => scram_proof(setting, &user, &challenged, message).await,
+            (_, Mechanism::Plain) => plain(setting, message).await,
+            (_, Mechanism::ScramSha256) => scram_first(setting, ScramHash::Sha256, message).map(next),
+            (_, Mechanism::ScramSha512) => scram_first(setting, ScramHash::Sha512, message).map(next),
+            (_, Mechanism::OauthBearer) => {
+                let (acts_as, token) =
+                    bearer(message).ok_or_else(|| Failure::new("a malformed OAUTHBEARER message"))?;
+                Ok(match check_token(setting, acts_as, token).await {
+                    Ok(login) => Step::Done(String::new(), login),
+                    Err(failure) => next((INVALID_TOKEN.to_owned(), State::Refused(failure.telling(INVALID_TOKEN)))),
+                })
+            }
+        }
+    }
+}
+
+fn by_password(setting: Setting<'_>, user: &str) -> Login {
+    let mut principal = setting.security.principal(user);
+    principal.is_super |= setting.security.passwords.is_configured(user);
+    Login { principal, ends: None }
+}
+
+/// RFC 4616, with the texts that Kafka's clients show.
+async fn plain(setting: Setting<'_>, message: &str) -> Result<Step, Failure> {
+    let malformed = |told: &str| Err(Failure::new("a malformed PLAIN message").telling(told));
+    let (acts_as, user, password) = match message.splitn(4, '\0').collect::<Vec<_>>()[..] {
+        [_, "", _] => return malformed("Authentication failed: username not specified"),
+        [_, _, ""] => return malformed("Authentication failed: password not specified"),
+        [acts_as, user, password] => (acts_as, user, password),
+        ref parts => return malformed(&format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", parts.len())),
+    };
+    let passwords = &setting.security.passwords;
+    let known =
+        ScramHash::ALL.iter().filter_map(|hash| Some((*hash, passwords.credential(setting.stored, user, *hash)?)));
+    let known: Vec<_> = known.collect();
+    let invalid = |why| Err(Failure::of(user, why).telling("Authentication failed: Invalid username or password"));
+    if known.is_empty() {
+        return invalid("there is no such user");
+    }
+    if !passwords.check(setting.address, user, known, password).await {
+        return invalid("the password is wrong");
+    }
+    if !acts_as.is_empty() && acts_as != user {
+        return Err(Failure::of(user, "it wants to act as another user").telling(OTHER_NAME));
+    }
+    Ok(Step::Done(String::new(), by_password(setting, user)))
+}
+
+fn scram_first(setting: Setting<'_>, hash: ScramHash, message: &str) -> Result<(String, State), Failure> {
+    let first = ClientFirst::parse(message).ok_or_else(|| Failure::new("a malformed first SCRAM message"))?;
+    let known = setting.security.passwords.credential(setting.stored, &first.user, hash);
+    let known = known.ok_or_else(|| Failure::of(&first.user, "there is no such user with this mechanism"))?;
+    if first.acts_as.as_ref().is_some_and(|name| *name != first.user) {
+        return Err(Failure::of(&first.user, "it wants to act as another user").telling(OTHER_NAME));
+    }
+    let (challenge, challenged) = first.challenge(hash, &known, &scram::nonce());
+    Ok((challenge, State::Proof(first.user, challenged)))
+}
+
+async fn scram_proof(
+    setting: Setting<'_>,
+    user: &str,
+    challenged: &Challenged,
+    message: &str,
+) -> Result<Step, Failure> {
+    let passwords = &setting.security.passwords;
+    // Looked up again: the user may have been deleted since the challenge.
+    let verify = || challenged.verify(&passwords.credential(setting.stored, user, challenged.hash)?, message);
+    match passwords.prove(setting.address, user, verify).await {
+        Some(own_proof) => Ok(Step::Done(own_proof, by_password(setting, user))),
+        None => Err(Failure::of(user, "the password is wrong, or the proof is not for this exchange")),
+    }
+}
+
+/// The name that the client wants to act under, and its token (RFC 7628, 3.1).
+fn bearer(message: &str) -> Option<(Option<String>, &str)> {
+    let (acts_as, pairs) = scram::split_header(message)?;
+    let mut pairs = pairs.strip_prefix('\x01')?.strip_suffix("\x01\x01")?.split('\x01');
+    let (scheme, token) = pairs.find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("Bearer").then_some((acts_as, token.trim_start()))
+}
+
+async fn check_token(setting: Setting<'_>, acts_as: Option<String>, token: &str) -> Result<Login, Failure> {
+    let issuer = setting.security.issuer.as_ref().ok_or_else(|| Failure::new("oauth.jwks is not set"))?;
+    let claims = issuer.check(token, setting.now).await.map_err(|why| Failure::new(&why.to_string()))?;
+    if acts_as.is_some_and(|name| name != claims.user) {
+        return Err(Failure::of(&claims.user, "it wants to act as another user"));
+    }
+    Ok(Login { principal: setting.security.principal(&claims.user), ends: Some(claims.ends) })
+}

@@ -1,0 +1,207 @@
+//! Checks signed JSON Web Tokens (RFC 7519) against public keys (RFC 7517). No error quotes a token.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BASE64;
+use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::config::Oauth;
+use crate::ids::Timestamp;
+use crate::machine::access::is_plain_name;
+
+/// Larger than what issuers send, and small enough to be parsed before its signature is checked.
+const TOKEN_BYTES_MAX: usize = 64 << 10;
+
+/// The public keys of an issuer.
+#[derive(Debug, Default)]
+pub(super) struct Keys(Vec<Key>);
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Key {
+    kty: String,
+    kid: Option<String>,
+    alg: Option<String>,
+    #[serde(rename = "use")]
+    usage: Option<String>,
+    crv: String,
+    n: String,
+    e: String,
+    x: String,
+    y: String,
+}
+
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    crit: Option<serde::de::IgnoredAny>,
+}
+
+/// Why a token is refused.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refused {
+    #[error("the token's key is not among the issuer's (oauth.jwks)")]
+    UnknownKey,
+    #[error("the token {0}")]
+    Invalid(&'static str),
+}
+
+/// What a valid token says.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Claims {
+    pub(super) user: String,
+    /// When its session ends: at its expiry or, if that seems to have passed, after the clock skew.
+    pub(super) ends: Timestamp,
+}
+
+impl Keys {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Set {
+            keys: Vec<Value>,
+        }
+        let text = crate::config::lenient::decode(bytes).map_err(|error| error.to_string())?;
+        let set = serde_json::from_str::<Set>(&text);
+        let Set { keys } = set.map_err(|error| format!("line {} is not that of a JSON Web Key Set", error.line()))?;
+        // Keys of other kinds may have other fields.
+        let mut keys: Vec<Key> = keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect();
+        keys.retain(|key| {
+            ["RSA", "EC", "OKP"].contains(&&*key.kty) && key.usage.as_deref().is_none_or(|it| it == "sig")
+        });
+        if keys.is_empty() { Err("it has no public key for signatures".to_owned()) } else { Ok(Self(keys)) }
+    }
+
+    pub(super) fn check(&self, token: &str, rules: &Oauth, now: Timestamp) -> Result<Claims, Refused> {
+        let malformed = || Refused::Invalid("is no signed JWT");
+        let (signed, signature) =
+            token.rsplit_once('.').filter(|_| token.len() <= TOKEN_BYTES_MAX).ok_or_else(malformed)?;
+        let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
+        let decode = |part: &str| BASE64.decode(part).map_err(|_| malformed());
+        let header: Header = serde_json::from_slice(&decode(header)?).map_err(|_| malformed())?;
+        if header.crit.is_some() {
+            return Err(Refused::Invalid("has critical extensions"));
+        }
+        let algorithm =
+            Algorithm::by_name(&header.alg).ok_or(Refused::Invalid("is not signed with a public key's algorithm"))?;
+        let mut keys = self.0.iter().filter(|key| header.kid.is_none() || key.kid == header.kid).peekable();
+        keys.peek().ok_or(Refused::UnknownKey)?;
+        let signature = decode(signature)?;
+        let mut keys = keys.filter(|key| key.alg.as_ref().is_none_or(|alg| *alg == header.alg));
+        if !keys.any(|key| algorithm.verify(key, signed.as_bytes(), &signature).is_some()) {
+            return Err(Refused::Invalid("has a wrong signature"));
+        }
+        check_claims(&serde_json::from_slice(&decode(claims)?).map_err(|_| malformed())?, rules, now)
+    }
+}
+
+/// `none` and the algorithms with a shared secret are not among these: a public key would do as that secret.
+enum Algorithm {
+    Rsa(&'static RsaParameters),
+    Curve(&'static str, &'static dyn VerificationAlgorithm),
+}
+
+impl Algorithm {
+    fn by_name(name: &str) -> Option<Self> {
+        Some(match name {
+            "RS256" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
+            "RS384" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
+            "RS512" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
+            "PS256" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA256),
+            "PS384" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA384),
+            "PS512" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA512),
+            "ES256" => Self::Curve("P-256", &signature::ECDSA_P256_SHA256_FIXED),
+            "ES384" => Self::Curve("P-384", &signature::ECDSA_P384_SHA384_FIXED),
+            "EdDSA" => Self::Curve("Ed25519", &signature::ED25519),
+            _ => return None,
+        })
+    }
+
+    fn verify(&self, key: &Key, message: &[u8], signature: &[u8]) -> Option<()> {
+        let bytes = |text: &str| BASE64.decode(text).ok();
+        // Java writes a sign byte in front.
+        let number = |text: &str| Some(bytes(text)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
+        match (self, &*key.kty) {
+            (Self::Rsa(parameters), "RSA") => RsaPublicKeyComponents { n: number(&key.n)?, e: number(&key.e)? }
+                .verify(parameters, message, signature)
+                .ok(),
+            (Self::Curve(curve, algorithm), "EC" | "OKP") if *curve == key.crv => {
+                // 4 begins a point with both coordinates.
+                let point =
+                    if key.kty == "EC" { [vec![4], bytes(&key.x)?, bytes(&key.y)?].concat() } else { bytes(&key.x)? };
+                UnparsedPublicKey::new(*algorithm, point).verify(message, signature).ok()
+            }
+            _ => None,
+        }
+    }
+}
+
+fn check_claims(claims: &Value, oauth: &Oauth, now: Timestamp) -> Result<Claims, Refused> {
+    let require = |holds: bool, otherwise| if holds { Ok(()) } else { Err(Refused::Invalid(otherwise)) };
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
+    let time = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
+    let skew = i64::from(oauth.clock_skew_seconds) * 1000;
+    let expiry = time("exp").ok_or(Refused::Invalid("has no expiry"))?;
+    let ends = if now.0 < expiry { expiry } else { expiry.saturating_add(skew) };
+    require(now.0 < ends, "has expired")?;
+    require(claims.get("nbf").is_none() || time("nbf").is_some_and(|from| from <= now.0 + skew), "is not valid yet")?;
+    let issuer = claims["iss"].as_str();
+    require(issuer.is_some() && issuer == oauth.issuer.as_deref(), "is of another issuer (oauth.issuer)")?;
+    let audience = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+    let is_for_us = audience.iter().any(|named| oauth.audience.iter().any(|ours| named == ours));
+    require(is_for_us, "is for another audience (oauth.audience)")?;
+    let user = claims[&oauth.principal_claim].as_str().filter(|user| !user.trim().is_empty() && is_plain_name(user));
+    let user = user.ok_or(Refused::Invalid("names no user (oauth.principal_claim)"))?;
+    Ok(Claims { user: user.to_owned(), ends: Timestamp(ends) })
+}
+
+#[cfg(test)]
+mod tests {
+    use ring::signature::{Ed25519KeyPair, KeyPair as _};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_signed_current_token_for_this_cluster_names_a_user() {
+        let pair = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
+        let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": BASE64.encode(pair.public_key())});
+        let keys = Keys::parse(json!({"keys": [key]}).to_string().as_bytes()).unwrap();
+        let rules = Oauth { issuer: Some("us".into()), audience: vec!["kafka".into()], ..Oauth::default() };
+        let part = |value: &Value| BASE64.encode(value.to_string());
+        let sign = |header: &Value, claims: &Value| {
+            let signed = format!("{}.{}", part(header), part(claims));
+            format!("{signed}.{}", BASE64.encode(pair.sign(signed.as_bytes())))
+        };
+        let check = |token: &str| keys.check(token, &rules, Timestamp(1_000_000)).map_err(|why| why.to_string());
+        let header = json!({"alg": "EdDSA", "kid": "one"});
+        let claims = json!({"sub": "ann", "iss": "us", "aud": ["other", "kafka"], "exp": 980, "nbf": 1020});
+        let good = sign(&header, &claims);
+        assert_eq!(check(&good), Ok(Claims { user: "ann".into(), ends: Timestamp(1_010_000) }));
+        let with = |name: &str, value: Value| {
+            let mut claims = claims.clone();
+            claims[name] = value;
+            claims
+        };
+        for (token, told) in [
+            (sign(&header, &with("exp", json!(970))), "has expired"),
+            (sign(&header, &with("exp", json!("never"))), "has no expiry"),
+            (sign(&header, &with("nbf", json!(1031))), "not valid yet"),
+            (sign(&header, &with("nbf", json!("1031"))), "not valid yet"),
+            (sign(&header, &with("iss", json!("them"))), "another issuer"),
+            (sign(&header, &with("aud", Value::Null)), "another audience"),
+            (sign(&header, &with("sub", json!(" "))), "names no user"),
+            (sign(&header, &json!([])), "has no expiry"),
+            (sign(&json!({"alg": "EdDSA", "kid": "two"}), &claims), "not among"),
+            (sign(&json!({"alg": "EdDSA", "crit": ["b64"]}), &claims), "critical"),
+            (sign(&json!({"alg": "HS256"}), &claims), "not signed"),
+            (sign(&json!({"alg": "ES256"}), &claims), "wrong signature"),
+            (format!("{}.{}.", part(&json!({"alg": "none"})), part(&claims)), "not signed"),
+            (good.replace(&part(&claims), &part(&with("sub", json!("root")))), "wrong signature"),
+            ("a.b".to_owned(), "no signed JWT"),
+        ] {
+            assert!(check(&token).unwrap_err().contains(told), "{told}: {:?}", check(&token));
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! How a handler checks its client's rights. None of this may be called while the controller's state is read.
+//!
+//! `check_*` refuse a request, and go into the audit log. [`Call::may`] only decides what an answer shows.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use super::call::Call;
+use super::checks::{checks, operations};
+use crate::ids::TopicId;
+use crate::machine::access::{Acls, CLUSTER_NAME, Client, Operation, ResourceType};
+use crate::protocol::error_code::ErrorCode;
+use crate::security::audit::Event;
+
+/// Lines of the audit log for the denials of one request. Further ones are counted as dropped.
+const AUDITED_DENIALS_MAX: u32 = 100;
+
+/// `authorized_operations` has a bit for each operation's code.
+fn bits(operations: impl Iterator<Item = Operation>) -> i32 {
+    operations.fold(0, |bits, operation| bits | 1 << operation.code())
+}
+
+impl Call {
+    /// Whether ACLs decide about this request.
+    #[must_use]
+    pub fn is_restricted(&self) -> bool {
+        self.is_enforced && !self.session.principal.is_super
+    }
+
+    /// The client, for ACLs.
+    #[must_use]
+    pub fn client(&self) -> Client<'_> {
+        Client { principal: self.session.principal.name(), address: self.peer.ip() }
+    }
+
+    fn by_acls(&self, operation: Operation, kind: ResourceType, allows: impl FnOnce(&Acls) -> bool) -> bool {
+        let api = self.header.api;
+        debug_assert!(checks(api).contains(&(operation, kind)), "{operation} {kind} is not in the table for {api}");
+        !self.is_restricted() || self.context.controller.read(|controller| allows(&controller.access().acls))
+    }
+
+    /// Whether the client may do this.
+    #[must_use]
+    pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        self.by_acls(operation, kind, |acls| acls.allows(self.client(), operation, kind, name))
+    }
+
+    /// Whether the client may do this with the cluster.
+    #[must_use]
+    pub fn may_cluster(&self, operation: Operation) -> bool {
+        self.may(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// Whether the client may know of a topic.
+    #[must_use]
+    pub fn sees_topic(&self, name: &str) -> bool {
+        self.may(Operation::Describe, ResourceType::Topic, name)
+    }
+
+    /// Whether the client may do this with any topic.
+    #[must_use]
+    pub fn may_some_topic(&self, operation: Operation) -> bool {
+        let kind = ResourceType::Topic;
+        self.by_acls(operation, kind, |acls| acls.allows_some(self.client(), operation, kind))
+    }
+
+    /// What the client may do with a resource, as `authorized_operations`.
+    #[must_use]
+    pub fn authorized_operations(&self, kind: ResourceType, name: &str) -> i32 {
+        let all = operations(kind).iter().copied();
+        if !self.is_restricted() {
+            return bits(all);
+        }
+        self.context.controller.read(|controller| {
+            bits(all.filter(|operation| controller.access().acls.allows(self.client(), *operation, kind, name)))
+        })
+    }
+
+    /// The same for the cluster: nothing, unless the client may describe it.
+    #[must_use]
+    pub fn cluster_operations(&self) -> i32 {
+        match self.may_cluster(Operation::Describe) {
+            true => self.authorized_operations(ResourceType::Cluster, CLUSTER_NAME),
+            false => 0,
+        }
+    }
+
+    /// Checks an operation on a topic.
+    ///
+    /// # Errors
+    /// The code that the client is told. So for all that follow.
+    pub fn check_topic(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
+        self.check(operation, ResourceType::Topic, name)
+    }
+
+    /// Checks an operation on a topic that is named by its id. A topic that this broker does not know is refused as such.
+    pub fn check_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), ErrorCode> {
+        if !self.is_restricted() && self.context.security.audit.is_none() {
+            return Ok(());
+        }
+        self.check_topic(operation, &self.context.controller.topic_name(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?)
+    }
+
+    /// Checks an operation on a topic, which the same right on the cluster allows, too.
+    pub fn check_topic_or_cluster(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
+        let kind = ResourceType::Topic;
+        self.decided(self.may_cluster(operation) || self.may(operation, kind, name), operation, kind, name)
+    }
+
+    /// Checks an operation on a group.
+    pub fn check_group(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
+        self.check(operation, ResourceType::Group, name)
+    }
+
+    /// Checks an operation on a transactional id.
+    pub fn check_transaction(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
+        self.check(operation, ResourceType::TransactionalId, id)
+    }
+
+    /// Checks an operation on the cluster.
+    pub fn check_cluster(&self, operation: Operation) -> Result<(), ErrorCode> {
+        self.check(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    fn check(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ErrorCode> {
+        self.decided(self.may(operation, kind, name), operation, kind, name)
+    }
+
+    fn decided(&self, allowed: bool, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ErrorCode> {
+        use Operation::{Alter, AlterConfigs, Delete, Describe, IdempotentWrite, Read, Write};
+        if let Some(audit) = &self.context.security.audit {
+            let is_data = matches!(operation, Read | Write | IdempotentWrite)
+                || (operation == Describe && kind != ResourceType::Cluster);
+            let is_many = |denials: &Arc<AtomicU32>| denials.fetch_add(1, Relaxed) >= AUDITED_DENIALS_MAX;
+            if !allowed && self.denials.as_ref().is_some_and(is_many) {
+                self.context.security.metrics.audit_dropped.inc();
+            } else if !allowed || !is_data || audit.is_sampled() {
+                let is_change = allowed && matches!(operation, Delete | Alter | AlterConfigs);
+                let (operation, resource_type) = (operation.name(), kind.name());
+                let event = Event { operation, resource_type, resource: name, ..self.event("access", allowed) };
+                audit.record(event, is_change);
+            }
+        }
+        if allowed {
+            return Ok(());
+        }
+        self.context.security.metrics.denials.inc();
+        tracing::debug!(principal = self.session.principal.name(), peer = %self.peer, %operation, %kind, name, "denied");
+        Err(match kind {
+            ResourceType::Topic => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            ResourceType::Group => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+            ResourceType::TransactionalId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            _ => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        })
+    }
+
+    /// Writes down a change that the client has made.
+    pub fn audit_change(&self, change: impl std::fmt::Display) {
+        if let Some(audit) = &self.context.security.audit {
+            audit.record(Event { detail: &change.to_string(), ..self.event("change", true) }, true);
+        }
+    }
+
+    pub(super) fn event(&self, event: &'static str, allowed: bool) -> Event<'_> {
+        let client_id = self.header.client_id.as_deref().unwrap_or_default();
+        Event { client_id, api: self.header.api.spec().name, ..self.session.event(event, allowed, self.peer) }
+    }
+}

@@ -1,0 +1,95 @@
+//! The rights that each API checks. `docs/security.md` has this table, and a test keeps it current.
+
+use crate::machine::access::Operation::{
+    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
+};
+use crate::machine::access::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use crate::machine::access::{Operation, ResourceType};
+use crate::protocol::api::ApiKey as Api;
+
+/// All that the handler of an API may check. Only the APIs with which a client signs in check nothing.
+#[must_use]
+pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
+    match api {
+        Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate => &[],
+        Api::Produce => &[(Write, TransactionalId), (Write, Topic)],
+        Api::Fetch => &[(Read, Topic), (ClusterAction, Cluster)],
+        Api::ListOffsets | Api::DescribeTopicPartitions => &[(Describe, Topic)],
+        Api::Metadata => &[(Describe, Topic), (Create, Topic), (Create, Cluster), (Describe, Cluster)],
+        Api::OffsetCommit => &[(Read, Group), (Read, Topic)],
+        Api::OffsetFetch | Api::ConsumerGroupDescribe => &[(Describe, Group), (Describe, Topic)],
+        Api::FindCoordinator => &[(Describe, Group), (Describe, TransactionalId)],
+        Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => &[(Read, Group)],
+        Api::ConsumerGroupHeartbeat => &[(Read, Group), (Describe, Topic)],
+        Api::DescribeGroups => &[(Describe, Group)],
+        Api::ListGroups => &[(Describe, Group), (Describe, Cluster)],
+        Api::DeleteGroups => &[(Delete, Group)],
+        Api::OffsetDelete => &[(Delete, Group), (Read, Topic)],
+        Api::CreateTopics => &[(Create, Topic), (Create, Cluster), (DescribeConfigs, Topic)],
+        Api::DeleteTopics => &[(Delete, Topic), (Delete, Cluster), (Describe, Topic)],
+        Api::DeleteRecords => &[(Delete, Topic)],
+        Api::CreatePartitions => &[(Alter, Topic)],
+        Api::OffsetForLeaderEpoch => &[(Describe, Topic), (ClusterAction, Cluster)],
+        Api::InitProducerId => &[(Write, TransactionalId), (Write, Topic), (IdempotentWrite, Cluster)],
+        Api::AddPartitionsToTxn => &[(Write, TransactionalId), (Write, Topic), (ClusterAction, Cluster)],
+        Api::AddOffsetsToTxn => &[(Write, TransactionalId), (Read, Group)],
+        Api::EndTxn => &[(Write, TransactionalId)],
+        Api::TxnOffsetCommit => &[(Write, TransactionalId), (Read, Group), (Read, Topic)],
+        Api::WriteTxnMarkers => &[(Alter, Cluster), (ClusterAction, Cluster)],
+        Api::DescribeProducers => &[(Read, Topic)],
+        Api::DescribeTransactions => &[(Describe, TransactionalId), (Describe, Topic)],
+        Api::ListTransactions => &[(Describe, TransactionalId)],
+        Api::DescribeConfigs => &[(DescribeConfigs, Topic), (DescribeConfigs, Cluster)],
+        Api::AlterConfigs | Api::IncrementalAlterConfigs => {
+            &[(AlterConfigs, Topic), (AlterConfigs, Cluster), (Alter, Cluster)]
+        }
+        Api::DescribeClientQuotas => &[(DescribeConfigs, Cluster)],
+        Api::AlterClientQuotas => &[(AlterConfigs, Cluster)],
+        Api::DescribeAcls
+        | Api::DescribeLogDirs
+        | Api::ListPartitionReassignments
+        | Api::DescribeUserScramCredentials
+        | Api::DescribeQuorum
+        | Api::DescribeCluster => &[(Describe, Cluster)],
+        Api::CreateAcls
+        | Api::DeleteAcls
+        | Api::ElectLeaders
+        | Api::AlterPartitionReassignments
+        | Api::AlterUserScramCredentials
+        | Api::UpdateFeatures
+        | Api::UnregisterBroker => &[(Alter, Cluster)],
+    }
+}
+
+/// The operations that a resource has, for `authorized_operations`.
+pub(super) const fn operations(kind: ResourceType) -> &'static [Operation] {
+    match kind {
+        Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
+        Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+        Cluster => &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite],
+        TransactionalId | ResourceType::DelegationToken | ResourceType::User => &[],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_has_the_table_and_only_signing_in_is_unchecked() {
+        let open: Vec<_> = Api::ALL.iter().copied().filter(|api| checks(*api).is_empty()).collect();
+        assert_eq!(open, [Api::SaslHandshake, Api::ApiVersions, Api::SaslAuthenticate]);
+        let mut rows: Vec<(Vec<String>, String)> = Vec::new();
+        for api in Api::ALL {
+            let checked = checks(*api).iter().map(|(operation, kind)| format!("{operation} {kind}"));
+            let checked = checked.reduce(|all, one| format!("{all}, {one}")).unwrap_or_else(|| "nothing".to_owned());
+            match rows.iter_mut().find(|(_, known)| *known == checked) {
+                Some((apis, _)) => apis.push(api.to_string()),
+                None => rows.push((vec![api.to_string()], checked)),
+            }
+        }
+        let table: String =
+            rows.iter().map(|(apis, checked)| format!("| {} | {checked} |\n", apis.join(", "))).collect();
+        assert!(include_str!("../../docs/security.md").contains(&table), "docs/security.md must have:\n{table}");
+    }
+}

@@ -1,0 +1,96 @@
+//! What the handlers for users, ACLs and quotas share: how a change is made, and ACLs on the wire.
+
+use super::alter::{Refused, change_failed, denied};
+use crate::controller::handle::ChangeError;
+use crate::machine::access::{
+    Access, AclFilter, Change, NAME_BYTES_MAX, Operation, Pattern, PatternFilter, Permission, ResourceType,
+};
+use crate::machine::controller::record::encode_entry;
+use crate::machine::controller::{Controller, Level, Record};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::delete_acls::DeleteAclsFilter;
+use crate::server::call::Call;
+
+/// The most changes of one request (Kafka's limit), and their bytes, which must fit a call to the controller's leader.
+pub(super) const CHANGES_MAX: usize = 10_000;
+const ENTRY_BYTES_MAX: usize = 3 << 20;
+/// In a filter, the code for any value, and that for all patterns that fit a name.
+const ANY: i8 = 1;
+const MATCH: i8 = 2;
+
+pub(super) fn invalid(why: impl Into<String>) -> Refused {
+    (ErrorCode::INVALID_REQUEST, why.into())
+}
+
+pub(super) fn too_many(what: &str, limit: usize) -> Refused {
+    (ErrorCode::POLICY_VIOLATION, format!("There can be at most {limit} {what}."))
+}
+
+/// Refuses a name that is too long, or that would garble what tools print.
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(format!("A name may have {NAME_BYTES_MAX} bytes, not {}", name.len()));
+    }
+    if name.contains(char::is_control) { Err(format!("{name:?} has a control character")) } else { Ok(()) }
+}
+
+/// Checks that ACLs have a use here, and that the client may do this with the cluster.
+pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), Refused> {
+    if !call.is_enforced && !call.context.security.is_configured {
+        let why = "This broker has no authorizer: every client may do everything.";
+        return Err((ErrorCode::SECURITY_DISABLED, why.to_owned()));
+    }
+    call.check_cluster(operation).map_err(denied)
+}
+
+/// Decides on the newest state, commits the changes, and waits until every broker that is heard has them.
+pub(super) async fn change<T>(
+    call: &Call,
+    decide: impl Fn(&Access) -> Result<(Vec<Change>, T), Refused>,
+) -> Result<T, Refused> {
+    let decide = |controller: &Controller| {
+        if controller.level() < Level::SECURITY {
+            let why = "This cluster has no users, ACLs and quotas before `ottla cluster upgrade` is run.";
+            return Err((ErrorCode::UNSUPPORTED_VERSION, why.to_owned()));
+        }
+        let (changes, value) = decide(controller.access())?;
+        let records: Vec<Record> = changes.iter().cloned().map(Record::Access).collect();
+        if records.len() > CHANGES_MAX || encode_entry(&records).len() > ENTRY_BYTES_MAX {
+            let why = format!("One request makes at most {CHANGES_MAX} changes, of {ENTRY_BYTES_MAX} bytes together.");
+            return Err((ErrorCode::POLICY_VIOLATION, why));
+        }
+        Ok((records, (changes, value)))
+    };
+    let made = call.context.controller.change(decide).await;
+    if matches!(made, Err(ChangeError::Unavailable(_))) {
+        call.audit_change("the outcome is not known: the controller has not answered");
+    }
+    let (changes, value) = made.map_err(change_failed)?;
+    changes.iter().for_each(|change| call.audit_change(change));
+    match call.context.controller.await_everywhere().await {
+        Ok(()) => Ok(value),
+        Err(broker) => {
+            Err((ErrorCode::REQUEST_TIMED_OUT, format!("The change is made, but broker {broker} lacks it yet.")))
+        }
+    }
+}
+
+/// Reads a filter, of DescribeAcls too.
+pub(super) fn filter(wire: &DeleteAclsFilter) -> Result<AclFilter, Refused> {
+    fn any_or<T>(code: i8, of: fn(i8) -> Option<T>, unknown: &str) -> Result<Option<T>, Refused> {
+        if code == ANY { Ok(None) } else { of(code).map(Some).ok_or_else(|| invalid(unknown)) }
+    }
+    let (pattern, entry) = ("Unknown patternFilter.", "Unknown entryFilter.");
+    Ok(AclFilter {
+        resource_type: any_or(wire.resource_type_filter, ResourceType::from_code, pattern)?,
+        name: wire.resource_name_filter.as_deref().map(str::to_owned),
+        pattern: match wire.pattern_type_filter {
+            MATCH => PatternFilter::Match,
+            code => any_or(code, Pattern::from_code, pattern)?.map_or(PatternFilter::Any, PatternFilter::Only),
+        },
+        principal: wire.principal_filter.as_deref().map(str::to_owned),
+        host: wire.host_filter.as_deref().map(str::to_owned),
+        operation: any_or(wire.operation, Operation::from_code, entry)?,
+        permission: any_or(wire.permission_type, Permission::from_code, entry)?,
+    })
+}

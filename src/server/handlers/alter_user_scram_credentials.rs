@@ -1,0 +1,85 @@
+//! AlterUserScramCredentials: sets and removes passwords (KIP-554). Sessions of a removed user go on until they end.
+
+use std::collections::BTreeMap;
+
+use super::access::{self, check_name, too_many};
+use super::alter::{self, Outcome, Refused, denied};
+use crate::machine::access::{Access, Change, Credential, ENTRIES_MAX, NAME_BYTES_MAX, Operation, ScramHash};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsResult, ScramCredentialUpsertion,
+};
+use crate::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+use crate::protocol::value::Text;
+use crate::security::scram;
+use crate::server::call::Call;
+
+/// A user's new credential; `None` removes it.
+type Wanted = Result<(ScramHash, Option<Credential>), Refused>;
+
+/// Handles one AlterUserScramCredentials request.
+pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse {
+    let allowed = call.check_cluster(Operation::Alter).map_err(denied);
+    let deletions =
+        request.deletions.iter().map(|it| (&it.name, hash(&it.name, it.mechanism).map(|hash| (hash, None))));
+    let upsertions = request.upsertions.iter().map(|it| (&it.name, allowed.clone().and_then(|()| upsertion(call, it))));
+    let mut wanted: BTreeMap<&Text, Wanted> = BTreeMap::new();
+    for (user, one) in deletions.chain(upsertions) {
+        let twice = (ErrorCode::DUPLICATE_RESOURCE, "A user credential cannot be altered twice in the same request");
+        let one = wanted.remove(user).map_or(one, |first| first.and(Err((twice.0, twice.1.to_owned()))));
+        wanted.insert(user, one);
+    }
+    let outcomes = match allowed {
+        Ok(()) => access::change(call, |access| Ok(decide(access, &wanted))).await,
+        Err(why) => Err(why),
+    };
+    let outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); wanted.len()]);
+    let results = wanted.keys().zip(outcomes).map(|(user, outcome)| {
+        let (error_code, error_message) = alter::into_result(call, outcome);
+        AlterUserScramCredentialsResult { user: (*user).clone(), error_code, error_message }
+    });
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+}
+
+fn unacceptable(why: impl Into<String>) -> Refused {
+    (ErrorCode::UNACCEPTABLE_CREDENTIAL, why.into())
+}
+
+fn hash(user: &str, mechanism: i8) -> Result<ScramHash, Refused> {
+    if user.is_empty() {
+        return Err(unacceptable("Username must not be empty"));
+    }
+    ScramHash::from_code(mechanism).ok_or((ErrorCode::UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism".to_owned()))
+}
+
+fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> Wanted {
+    let (hash, iterations) = (hash(&wire.name, wire.mechanism)?, u32::try_from(wire.iterations).unwrap_or(0));
+    check_name(&wire.name).map_err(unacceptable)?;
+    Err(unacceptable(match iterations {
+        few if few < *Credential::ITERATIONS.start() => "Too few iterations",
+        many if many > *Credential::ITERATIONS.end() => "Too many iterations",
+        _ if wire.salt.len() > NAME_BYTES_MAX => "The salt is too long",
+        _ if call.context.security.has_password_of(&wire.name) => {
+            "This user has the password in security.admin_password"
+        }
+        _ => return Ok((hash, Some(scram::credential(hash, &wire.salted_password, &wire.salt, iterations)))),
+    }))
+}
+
+fn decide(access: &Access, wanted: &BTreeMap<&Text, Wanted>) -> (Vec<Change>, Vec<Outcome>) {
+    let mut changes = Vec::new();
+    let outcomes = wanted.iter().map(|(user, one)| {
+        let ((hash, credential), known) = (one.clone()?, access.users.get(user.as_str()));
+        if credential.is_none() && !known.is_some_and(|known| known.contains_key(&hash)) {
+            let why = "Attempt to delete a user credential that does not exist";
+            return Err((ErrorCode::RESOURCE_NOT_FOUND, why.to_owned()));
+        }
+        if known.is_none() && access.users.len() + changes.len() >= ENTRIES_MAX {
+            return Err(too_many("users", ENTRIES_MAX));
+        }
+        changes.push(Change::Credential(user.to_string(), hash, credential));
+        Ok(())
+    });
+    let outcomes = outcomes.collect();
+    (changes, outcomes)
+}

@@ -1,0 +1,41 @@
+//! The switch that makes ACLs count. To clients it is a config of all brokers.
+
+use super::access::{self, invalid};
+use super::alter::{Outcome, denied};
+use crate::machine::access::{Access, CLUSTER_NAME, Change, Client, Operation, ResourceType};
+use crate::protocol::error_code::ErrorCode;
+use crate::security::ADMIN;
+use crate::server::call::Call;
+
+/// The config's name.
+pub const ENFORCE: &str = "ottla.acls.enforce";
+
+/// Sets the switch to `true` or `false`.
+pub(super) async fn set(call: &Call, value: &str, validate_only: bool) -> Outcome {
+    call.check_cluster(Operation::Alter).map_err(denied)?;
+    let is_on = value.trim().to_lowercase().parse().map_err(|_| invalid(format!("{ENFORCE} is true or false.")))?;
+    let decide = |access: &Access| {
+        if is_on && !has_administrator(call, access) {
+            let why = "No user who can sign in could change ACLs then. Sign in as a super user, or as a user with Alter on \
+                       the cluster. A SASL listener with security.admin_password gives the first.";
+            return Err((ErrorCode::POLICY_VIOLATION, why.to_owned()));
+        }
+        let changes = (!validate_only && access.is_enforced != is_on).then_some(Change::Enforced(is_on));
+        Ok((changes.into_iter().collect(), ()))
+    };
+    access::change(call, decide).await
+}
+
+/// Whether the client itself, or a user with a password on its machine, could change ACLs while they count.
+fn has_administrator(call: &Call, access: &Access) -> bool {
+    let (security, caller) = (&call.context.security, &call.session.principal);
+    let may_alter = |principal: &crate::security::Principal| {
+        let client = Client { principal: principal.name(), ..call.client() };
+        principal.is_super || access.acls.allows(client, Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+    };
+    let takes_passwords = call.context.listeners.iter().any(|listener| listener.config.protocol.has_sasl())
+        && security.mechanisms.iter().any(|mechanism| *mechanism != crate::config::Mechanism::OauthBearer);
+    let has_user =
+        || security.has_password_of(ADMIN) || access.users.keys().any(|it| may_alter(&security.principal(it)));
+    (!caller.is_anonymous() && may_alter(caller)) || (takes_passwords && has_user())
+}

@@ -1,0 +1,171 @@
+//! SASL on one connection: the first login, later ones (KIP-368), and the end of a session.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::call::Call;
+use super::reply::{ConnectionError, Reply};
+use crate::machine::access::ScramHash;
+use crate::protocol::api::ApiKey;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::frame::decode_request;
+use crate::protocol::messages::{
+    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use crate::protocol::value::Text;
+use crate::security::Principal;
+use crate::security::audit::Event;
+use crate::security::sasl::{Exchange, Failure, Login, Setting, Step};
+
+/// For how long a client may be connected without saying who it is.
+pub(super) const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
+/// A refusal comes so long after the client's message, whatever was wrong with it.
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
+
+/// How far a connection's client has signed in.
+#[derive(Default)]
+pub(super) struct SignIn {
+    /// Who it has proved to be.
+    pub(super) principal: Option<Principal>,
+    exchange: Option<Exchange>,
+    /// When it must have signed in again.
+    ends: Option<Instant>,
+}
+
+impl SignIn {
+    /// Whether the broker waits for the next message of an exchange.
+    pub(super) const fn is_under_way(&self) -> bool {
+        self.exchange.is_some()
+    }
+
+    /// Whether a request of a client that has signed in is for [`SignIn::handle`].
+    pub(super) fn takes(&self, api: ApiKey) -> bool {
+        self.is_under_way() || self.ends.is_some_and(|ends| api == ApiKey::SaslHandshake || ends <= Instant::now())
+    }
+
+    /// Answers a request of a client that has to sign in before anything else.
+    pub(super) async fn handle(&mut self, call: &Call, body: Bytes) -> Result<Reply, ConnectionError> {
+        let (api, error_code) = (call.header.api, ErrorCode::ILLEGAL_SASL_STATE);
+        Ok(match (api, self.is_under_way()) {
+            (ApiKey::SaslHandshake, false) => self.handshake(call, &decode_request(body, call.version())?),
+            (ApiKey::SaslAuthenticate, true) => {
+                let request: SaslAuthenticateRequest = decode_request(body, call.version())?;
+                let response = self.step(call, &request.auth_bytes).await;
+                if response.error_code.is_error() { call.reply(&response).last() } else { call.reply(&response) }
+            }
+            (ApiKey::SaslHandshake, true) => {
+                call.reply(&SaslHandshakeResponse { error_code, ..Default::default() }).last()
+            }
+            (ApiKey::ApiVersions, true) => call.reply(&ApiVersionsResponse { error_code, ..Default::default() }).last(),
+            (_, true) => return Err(ConnectionError::Refused(format!("{api} came in the middle of a SASL exchange"))),
+            (_, false) if self.principal.is_some() => return Err(ConnectionError::SessionOver),
+            (_, false) => {
+                let protocol = call.session.listener.config.protocol.name();
+                let why =
+                    format!("{api} came before a login: the client needs security.protocol={protocol}, and a user");
+                return Err(ConnectionError::Refused(why));
+            }
+        })
+    }
+
+    fn handshake(&mut self, call: &Call, request: &SaslHandshakeRequest) -> Reply {
+        let offered = &call.context.security.mechanisms;
+        let mechanisms = offered.iter().map(|mechanism| Text::from_static(mechanism.name())).collect();
+        let Some(chosen) = offered.iter().find(|mechanism| request.mechanism == mechanism.name()) else {
+            note_failure(call, &Failure::new("the mechanism is not offered (security.mechanisms)"), "SASL");
+            let error_code = ErrorCode::UNSUPPORTED_SASL_MECHANISM;
+            return call.reply(&SaslHandshakeResponse { error_code, mechanisms }).last();
+        };
+        self.exchange = Some(Exchange::new(*chosen));
+        call.reply(&SaslHandshakeResponse { error_code: ErrorCode::NONE, mechanisms })
+    }
+
+    /// Takes the next message of the exchange that [is under way](SignIn::is_under_way). After an error, the caller closes
+    /// the connection.
+    pub(super) async fn step(&mut self, call: &Call, message: &[u8]) -> SaslAuthenticateResponse {
+        let (exchange, began) = (self.exchange.take().expect("an exchange is under way"), Instant::now());
+        let (context, mechanism) = (&call.context, exchange.mechanism().name());
+        let stored = |user: &str, hash: ScramHash| {
+            context.controller.read(|controller| controller.access().users.get(user)?.get(&hash).cloned())
+        };
+        let setting =
+            Setting { security: &context.security, stored: &stored, address: call.peer.ip(), now: context.clock.now() };
+        let is_noted = exchange.refusal().is_some();
+        let step = timeout(SIGN_IN_TIME_MAX / 2, exchange.step(setting, message)).await;
+        let said = |text: String| SaslAuthenticateResponse {
+            auth_bytes: text.into(),
+            error_message: Some("".into()),
+            ..Default::default()
+        };
+        let failure = match step.unwrap_or_else(|_| Err(Failure::new("too many wrong passwords came from its address")))
+        {
+            Ok(Step::Challenge(challenge, exchange)) => {
+                if let Some(failure) = exchange.refusal() {
+                    note_failure(call, failure, mechanism);
+                }
+                self.exchange = Some(exchange);
+                return said(challenge);
+            }
+            Ok(Step::Done(proof, login)) => match self.begin_session(call, login, mechanism) {
+                Ok(session_lifetime_ms) => return SaslAuthenticateResponse { session_lifetime_ms, ..said(proof) },
+                Err(failure) => failure,
+            },
+            Err(failure) => failure,
+        };
+        if !is_noted {
+            note_failure(call, &failure, mechanism);
+        }
+        // Requests that the client has sent ahead must not count as those of its last session.
+        self.ends = Some(began);
+        sleep_until(began + FAILURE_DELAY).await;
+        let during = if self.principal.is_some() { "re-authentication" } else { "authentication" };
+        let generic = || {
+            format!("Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}")
+        };
+        let error_message = Some(failure.told.unwrap_or_else(generic).into());
+        SaslAuthenticateResponse {
+            error_code: ErrorCode::SASL_AUTHENTICATION_FAILED,
+            error_message,
+            ..Default::default()
+        }
+    }
+
+    /// Returns for how many milliseconds the session lasts; 0: as long as the connection.
+    fn begin_session(&mut self, call: &Call, login: Login, mechanism: &str) -> Result<i64, Failure> {
+        let (security, principal) = (&call.context.security, login.principal);
+        if let Some(before) = self.principal.as_ref().filter(|before| **before != principal) {
+            let (old, new) = (before.user(), principal.user());
+            let told = format!("Cannot change principals during re-authentication from User.{old}: User.{new}");
+            return Err(Failure {
+                user: Some(new.to_owned()),
+                ..Failure::new("it has signed in again as another user").telling(&told)
+            });
+        }
+        let left = login.ends.map(|ends| ends.0.saturating_sub(call.context.clock.now().0).max(1).unsigned_abs());
+        let lifetime = left.map(Duration::from_millis).into_iter().chain(security.session_max).min();
+        self.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+        security.metrics.logins.inc();
+        if let Some(audit) = &security.audit {
+            audit.record(Event { principal: principal.name(), detail: mechanism, ..call.event("login", true) }, false);
+        }
+        self.principal = Some(principal);
+        // Version 0 has no such field.
+        let told = lifetime.filter(|_| call.version() > 0);
+        Ok(told.map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX)))
+    }
+}
+
+fn note_failure(call: &Call, failure: &Failure, mechanism: &str) {
+    let (context, detail) = (&call.context, format!("{mechanism}: {}", failure.why));
+    context.security.metrics.logins_failed.inc();
+    if let Some(audit) = &context.security.audit {
+        let principal = failure.user.as_ref().map(|user| format!("User:{user}")).unwrap_or_default();
+        audit.record(Event { principal: &principal, detail: &detail, ..call.event("login", false) }, false);
+    }
+    if context.incompatible.is_due(call.peer.ip(), detail.clone(), Instant::now()) {
+        let user = failure.user.as_deref().unwrap_or_default();
+        tracing::warn!(peer = %call.peer, ?user, why = detail, "refused a login (said once an hour for each client)");
+    }
+}
