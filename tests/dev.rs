@@ -264,3 +264,27 @@ fn a_port_in_use_is_named_before_anything_is_started() {
     assert!(logged.contains(&format!("port {} (broker-2, for other brokers) is in use", port + 101)), "{logged}");
     assert!(!logged.contains("broker-1 | "), "{logged}");
 }
+
+#[test]
+fn a_secure_cluster_serves_the_profile_of_admin_and_is_not_started_open_by_mistake() {
+    let data = tempfile::tempdir().unwrap();
+    let (directory, profile) = (data.path().to_str().unwrap(), data.path().join("certs/admin.properties"));
+    let mut dev = Dev::start(3, &["--secure", "--data-dir", directory]);
+    let as_admin = |arguments: &[&str]| {
+        let mut command = cli::command(dev.address(1), arguments);
+        let output = command.env_remove("OTTLA_BROKERS").env("OTTLA_PROFILE", &profile).output().unwrap();
+        assert!(output.status.success(), "{arguments:?}: {output:?}\n{}", dev.logged());
+        String::from_utf8(output.stdout).unwrap()
+    };
+    as_admin(&["topic", "create", "orders", "--replication-factor", "3"]);
+    dev.said(2, &["produce", "orders", "--profile", profile.to_str().unwrap()], "one\n");
+    assert_eq!(as_admin(&["consume", "orders", "--offset", "start", "--num", "1"]), "one\n");
+    assert!(
+        as_admin(&["acl", "why", "--user", "ann", "--topic", "orders", "--operation", "read"]).starts_with("denied")
+    );
+    assert_eq!(dev.ottla(3, &["topic", "list"], "").status.code(), Some(3));
+    assert!(dev.end(Signal::INT).success());
+    let port = free_ports(3).next().unwrap();
+    assert_eq!(command(&dev.home, 3, port, &["--data-dir", directory]).status().unwrap().code(), Some(2));
+    assert!(dev.logged().contains("start it with --secure"), "{}", dev.logged());
+}

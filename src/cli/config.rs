@@ -9,7 +9,7 @@ use clap::Subcommand;
 
 use super::exit::Exit;
 use super::value::normalize_path;
-use crate::config::{Config, Flag, Origin, Problem, Problems, Sources, lenient};
+use crate::config::{Config, Flag, Origin, Problem, Problems, Secret, Sources, lenient};
 
 /// Work on configuration files.
 #[derive(Debug, clap::Args)]
@@ -54,8 +54,22 @@ pub fn load(file: Option<&Path>, env: Vec<(String, String)>, flags: Vec<Flag>) -
     let name = file.map(|file| file.display().to_string()).unwrap_or_default();
     let file = text.as_deref().map(|text| (name.as_str(), text));
     let mut config = Config::load(&Sources { file, env, flags })?;
-    config.broker.data_dir = normalize_path(&config.broker.data_dir, home.as_deref());
+    paths(&mut config).for_each(|path| *path = normalize_path(path, home.as_deref()));
+    if let Some(jwks) = config.oauth.jwks.as_mut().filter(|jwks| jwks.starts_with('~')) {
+        *jwks = normalize_path(Path::new(jwks), home.as_deref()).display().to_string();
+    }
     Ok(config)
+}
+
+/// The keys that name a file or a directory.
+fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
+    let (tls, secrets) = (&mut config.tls, [&mut config.security.admin_password, &mut config.admin.token]);
+    let secrets = secrets.into_iter().flatten().filter_map(|secret| match secret {
+        Secret::File(path) => Some(path),
+        Secret::Env(_) => None,
+    });
+    let optional = [&mut tls.dir, &mut tls.cert, &mut tls.key, &mut tls.ca, &mut config.audit.file];
+    optional.into_iter().flatten().chain(secrets).chain([&mut config.broker.data_dir])
 }
 
 /// Returns the environment's variables. Those not in UTF-8 are left out, but [`load`] names any that would set a key.
@@ -127,6 +141,15 @@ mod tests {
         let odd = home.path().join("data ");
         fs::create_dir(&odd).expect("the directory is made");
         assert_eq!(data_dir(env(odd.to_str().expect("a name in UTF-8"))), odd);
+    }
+
+    #[test]
+    fn certificates_and_secrets_are_found_below_the_home_directory() {
+        let env = [("HOME", "/h"), ("OTTLA_TLS_DIR", "~/tls"), ("OTTLA_SECURITY_ADMIN_PASSWORD", "file:~/admin")];
+        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+        let config = load(None, env, Vec::new()).expect("it is right");
+        assert_eq!(config.tls.dir, Some("/h/tls".into()));
+        assert_eq!(config.security.admin_password, Some(Secret::File("/h/admin".into())));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Shared by all subcommands that talk to a broker: addresses, timeout, failures and their exit codes, printing.
+//! Shared by all subcommands that talk to a broker: addresses, login, timeout, failures and their exit codes, printing.
 
 use std::future::Future;
 use std::io::{self, Write};
@@ -9,24 +9,33 @@ use clap::ValueEnum;
 
 use super::client::{Client, ClientError};
 use super::exit::Exit;
-use crate::config::{HostPort, lenient};
+use super::login::{Login, Profile};
+use crate::config::{HostPort, Protocol, lenient};
 use crate::protocol::error_code::ErrorCode;
 
 /// How long a broker may take to answer, unless the arguments say otherwise.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The port of a broker that was named without one.
-const DEFAULT_PORT: u16 = 9092;
+pub(super) const DEFAULT_PORT: u16 = 9092;
+
+/// The errors with which ACLs refuse a client.
+const NO_RIGHT: [ErrorCode; 4] = [
+    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode::GROUP_AUTHORIZATION_FAILED,
+    ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+    ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+];
 
 /// Where the brokers are.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Connect {
-    /// Brokers to ask first; the others are learnt from them. A port left out is 9092.
+    /// Brokers to ask first; the others are learnt from them. A port left out is 9092. Left out: the profile's, or
+    /// 127.0.0.1:9092.
     #[arg(
         short,
         long,
         env = "OTTLA_BROKERS",
         value_name = "HOST:PORT,...",
-        default_value = "127.0.0.1:9092",
         alias = "bootstrap-server",
         value_parser = brokers
     )]
@@ -34,22 +43,40 @@ pub struct Connect {
     /// Give up when a broker has not answered for so many seconds.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub timeout: Duration,
+    /// TLS and SASL.
+    #[command(flatten)]
+    pub login: Login,
 }
 
 impl Connect {
     /// Connects to the cluster.
     ///
     /// # Errors
-    /// If none of the brokers answers.
-    pub async fn client(&self) -> Result<Client, ClientError> {
-        let brokers: Vec<String> = self.brokers.iter().flat_map(|brokers| &brokers.0).cloned().collect();
-        Client::connect(&brokers, self.timeout).await
+    /// If a file for the login cannot be used, none of the brokers answers, or one refuses the client.
+    pub async fn client(&self) -> Result<Client, Failure> {
+        self.client_by(&self.login.profile().map_err(Failure::Usage)?).await
+    }
+
+    /// As [`Connect::client`], with the profile that the caller has read.
+    pub(super) async fn client_by(&self, profile: &Profile) -> Result<Client, Failure> {
+        let mut all = self.brokers.clone();
+        if all.is_empty() {
+            let named = brokers(profile.brokers.as_deref().unwrap_or("127.0.0.1"));
+            all.push(named.map_err(|why| Failure::Usage(format!("the profile's bootstrap.servers: {why}")))?);
+        }
+        let (addresses, schemes): (Vec<String>, Vec<_>) = all.into_iter().flat_map(|brokers| brokers.0).unzip();
+        let scheme = schemes.iter().flatten().next().copied();
+        if schemes.iter().flatten().any(|other| Some(*other) != scheme) {
+            return Err(Failure::Usage("the brokers have different protocols before their addresses".to_owned()));
+        }
+        let credentials = self.login.credentials(profile, scheme).map_err(Failure::Usage)?;
+        Ok(Client::connect(&addresses, credentials, self.timeout).await?)
     }
 }
 
-/// The addresses in one value of `--brokers`.
+/// The addresses in one value of `--brokers`, each with the protocol before it if that has TLS or a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Brokers(Vec<String>);
+pub struct Brokers(Vec<(String, Option<Protocol>)>);
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -86,6 +113,9 @@ pub enum Failure {
     /// There is no such group.
     #[error("there is no group {0}")]
     NoGroup(String),
+    /// There is no such user, ACL or quota.
+    #[error("{0}")]
+    NotFound(String),
     /// The arguments do not fit each other, or what they are applied to.
     #[error("{0}")]
     Usage(String),
@@ -116,7 +146,7 @@ impl Failure {
             // The reader of our output, like `head`, has seen enough.
             Self::Io { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
             Self::Client(error) if error.is_unreachable() => Exit::Unreachable,
-            Self::Client(ClientError::NoPartition { .. }) | Self::NoGroup(_) => Exit::NotFound,
+            Self::Client(ClientError::NoPartition { .. }) | Self::NoGroup(_) | Self::NotFound(_) => Exit::NotFound,
             Self::Client(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Exit::NotFound,
             Self::Client(error) if error.code() == Some(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND) => Exit::NotFound,
             Self::Usage(_) => Exit::Usage,
@@ -153,6 +183,9 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
     let exit = failure.exit();
     if exit != Exit::Done {
         eprintln!("ottla: {failure}");
+    }
+    if matches!(&failure, Failure::Client(error) if error.code().is_some_and(|code| NO_RIGHT.contains(&code))) {
+        eprintln!("ottla: this client lacks a right; an administrator finds out why with `ottla acl why`");
     }
     exit
 }
@@ -200,7 +233,13 @@ fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
 }
 
 fn brokers(text: &str) -> Result<Brokers, String> {
-    let all = lenient::list(text).into_iter().map(|part| address(part).map_err(|cause| format!("{part}: {cause}")));
+    let all = lenient::list(text).into_iter().map(|part| {
+        let (scheme, rest) = part.split_once("://").unwrap_or_default();
+        let protocol =
+            Protocol::WORDS.iter().find(|(name, it)| name.eq_ignore_ascii_case(scheme) && *it != Protocol::Plaintext);
+        let address = address(if protocol.is_some() { rest } else { part }).map_err(|cause| format!("{part}: {cause}"));
+        address.map(|address| (address, protocol.map(|(_, protocol)| *protocol)))
+    });
     match all.collect::<Result<Vec<_>, _>>()? {
         none if none.is_empty() => Err("a broker is named host:port".to_owned()),
         all => Ok(Brokers(all)),
@@ -274,7 +313,8 @@ mod tests {
         for typed in ["a:1, b", "PLAINTEXT://a:1,PLAINTEXT://b:9092", r#""a:1","b""#, "a:1;b:9092,", "a:1 b\r"] {
             assert_eq!(brokers(typed).unwrap(), clean, "{typed:?}");
         }
-        assert!(brokers("a:1,SSL://b:2").unwrap_err().starts_with("SSL://b:2: SSL:// asks for TLS"));
+        assert_eq!(brokers("sasl_ssl://b").unwrap().0, [("b:9092".to_owned(), Some(Protocol::SaslSsl))]);
+        assert!(brokers("a:1,https://b:2").unwrap_err().starts_with("https://b:2: https:// asks for TLS"));
         assert!(brokers("a:1,b:x").unwrap_err().starts_with("b:x: the port"));
         assert!(brokers(" ").is_err());
     }

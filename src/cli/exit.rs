@@ -13,7 +13,7 @@ pub enum Exit {
     Usage = 2,
     /// 3: no broker could be reached, or none answered in time.
     Unreachable = 3,
-    /// 4: there is no such topic, partition, group or transactional id.
+    /// 4: there is no such topic, partition, group, transactional id, user, ACL or quota.
     NotFound = 4,
     /// 70: the broker hit a bug or hung, and ended its own process (`EX_SOFTWARE`). Start it again.
     Broken = 70,

@@ -2,9 +2,11 @@
 //!
 //! A command's result goes to stdout, everything else to stderr. Scripts rely on the exit codes of [`Exit`].
 
+pub mod acl;
 #[cfg(feature = "jemalloc")]
 mod allocator;
 pub mod bench;
+mod certificates;
 pub mod client;
 pub mod cluster;
 pub mod completion;
@@ -17,13 +19,16 @@ pub mod escape;
 pub mod exit;
 pub mod group;
 pub mod logging;
+pub mod login;
 pub mod position;
 pub mod produce;
+pub mod quota;
 pub mod repair;
 pub mod serve;
 mod stop;
 pub mod topic;
 pub mod txn;
+pub mod user;
 pub mod value;
 mod watchdog;
 
@@ -50,6 +55,9 @@ enum Command {
     Topic(topic::Args),
     Group(group::Args),
     Txn(txn::Args),
+    User(user::Args),
+    Acl(acl::Args),
+    Quota(quota::Args),
     Produce(produce::Args),
     Consume(consume::Args),
     Bench(bench::Args),
@@ -92,6 +100,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Topic(args) => topic::run(&args),
         Command::Group(args) => group::run(&args),
         Command::Txn(args) => txn::run(&args),
+        Command::User(args) => user::run(&args),
+        Command::Acl(args) => acl::run(&args),
+        Command::Quota(args) => quota::run(&args),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
         Command::Bench(args) => bench::run(&args),

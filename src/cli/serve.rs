@@ -185,8 +185,10 @@ fn announce(broker: &Broker, started: Instant) {
     let admin = broker.admin_address().map(|address| format!(" admin={address}")).unwrap_or_default();
     let kafka = broker.kafka_address();
     let cluster = broker.cluster_address().map(|address| format!(" cluster={address}")).unwrap_or_default();
+    let others = broker.kafka_addresses().iter().skip(1);
+    let others: String = others.map(|(name, address)| format!(" kafka.{name}={address}")).collect();
     println!(
-        "ottla {} ready kafka={kafka}{cluster}{admin} in_ms={}",
+        "ottla {} ready kafka={kafka}{others}{cluster}{admin} in_ms={}",
         env!("CARGO_PKG_VERSION"),
         started.elapsed().as_millis()
     );

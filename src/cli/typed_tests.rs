@@ -5,7 +5,22 @@ use clap::{Arg, Command};
 use super::*;
 
 /// The values that are tried: each argument gets the first one that it accepts.
-const VALUES: &[&str] = &["3", "300", "127.0.0.1:3", "3=4", "all", "none", "json", "bash", "1"];
+const VALUES: &[&str] = &[
+    "3",
+    "300",
+    "127.0.0.1:3",
+    "3=4",
+    "all",
+    "none",
+    "json",
+    "bash",
+    "1",
+    "plain",
+    "ssl",
+    "3=a",
+    "127.0.0.1",
+    "request_percentage",
+];
 const LISTS: &[&str] = &["3,4", "Empty,Stable", "Empty,Ongoing", "classic,consumer"];
 
 /// Commands and arguments whose value is content, or a name that a program chose: blanks and quotes may belong to it.

@@ -4,6 +4,7 @@
 
 use std::any::TypeId;
 use std::ffi::{OsStr, OsString};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::builder::{EnumValueParser, PathBufValueParser, PossibleValue, TypedValueParser};
@@ -121,15 +122,50 @@ pub fn transactional_id(text: &str) -> Result<String, String> {
     group(text)
 }
 
-/// Returns a parser for one of `words`, of which only the letters count, in upper or lower case.
+/// Returns a parser for one of `words`, of which only the letters and digits count, in upper or lower case.
 pub fn one_of(
     words: &'static [&'static str],
 ) -> impl Fn(&str) -> Result<String, String> + Clone + Send + Sync + 'static {
-    let letters = |text: &str| text.chars().filter(char::is_ascii_alphabetic).collect::<String>().to_ascii_lowercase();
-    move |text| {
-        let found = words.iter().find(|word| letters(word) == letters(text));
-        found.map(|word| (*word).to_owned()).ok_or_else(|| format!("one of {} is wanted", words.join(", ")))
-    }
+    move |text| find_word(words.iter().map(|word| (*word, *word)), text).map(str::to_owned)
+}
+
+/// As [`one_of`], for words that stand for values.
+pub fn word<T: Copy + Sync>(
+    words: &'static [(&'static str, T)],
+) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static {
+    move |text| find_word(words.iter().copied(), text)
+}
+
+/// Returns the value of the word whose letters and digits the text has.
+pub fn find_word<T>(words: impl Iterator<Item = (&'static str, T)> + Clone, text: &str) -> Result<T, String> {
+    let letters =
+        |text: &str| text.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
+    let found = words.clone().find(|(word, _)| letters(word) == letters(text)).map(|(_, value)| value);
+    found.ok_or_else(|| format!("one of {} is wanted", words.map(|(word, _)| word).collect::<Vec<_>>().join(", ")))
+}
+
+/// Reads a user's name, with or without the `User:` that ACLs put before it.
+pub fn user(text: &str) -> Result<String, String> {
+    let text = lenient::unquoted(text);
+    let user = name(text.strip_prefix("User:").or_else(|| text.strip_prefix("user:")).unwrap_or(text))?;
+    if user.contains(char::is_control) { Err("a name has no control characters".to_owned()) } else { Ok(user) }
+}
+
+/// Reads an IP address.
+pub fn ip(text: &str) -> Result<IpAddr, String> {
+    let address = lenient::unquoted(text).trim_matches(['[', ']']).parse::<IpAddr>();
+    address.map(|address| address.to_canonical()).map_err(|_| "an IP address is wanted, not a name".to_owned())
+}
+
+/// Returns a name that another client has chosen, without the control characters that a terminal would obey.
+pub(super) fn shown(name: &str) -> String {
+    name.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
+/// Returns a text as one word for a shell.
+pub(super) fn for_shell(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ mod producers;
 mod reconcile_cost;
 mod released;
 mod repair;
+mod security_commands;
 mod serve;
 mod settings;
 mod stop;

@@ -11,15 +11,17 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use super::blocking::Blocking;
 use super::frame::{ProduceFrames, Shape};
-use super::latency::{Lane, Pace, blocking, start};
+use super::latency::{Lane, Pace, start};
 use super::meter::{Meter, Timing, watch};
 use super::noise::Noise;
 use super::produce::seed;
 use super::schedule::Schedule;
 use super::setup::runtime;
-use crate::cli::client::{ClientError, newest, read_frame};
+use crate::cli::client::{ClientError, Stream, newest, read_frame};
 use crate::cli::connect::{Connect, DEFAULT_TIMEOUT, Failure, print_text};
+use crate::cli::login::Login;
 use crate::cli::value;
 use crate::protocol::api::ApiKey;
 
@@ -57,7 +59,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let workers = start(lanes, schedule, &meter, |_, _, _, _| Ok(()), true)?;
     let mut timing = args.timing.clone();
     timing.broker_pid.extend(server.process.as_ref().map(process::Child::id));
-    let connect = Connect { brokers: Vec::new(), timeout: DEFAULT_TIMEOUT };
+    let connect = Connect { brokers: Vec::new(), timeout: DEFAULT_TIMEOUT, login: Login::default() };
     let measured = watch(&meter, workers, &timing, &connect)?;
     let settings = json!({
         "rate": args.pace.rate, "connections": args.pace.connections, "record_size": args.pace.record_size,
@@ -115,7 +117,12 @@ async fn open(args: &Args, server: &str) -> Result<Vec<Lane>, Failure> {
         stream.set_nodelay(true).map_err(connect)?;
         let frames = ProduceFrames::new(&shape, &[0], Noise::new(seed() ^ u64::from(at)))
             .map_err(|source| ClientError::Encode { broker: server.to_owned(), source })?;
-        lanes.push(Lane { stream: blocking(stream)?, broker: server.to_owned(), frames, version: shape.version });
+        lanes.push(Lane {
+            stream: Blocking::new(Stream::Plain(stream))?,
+            broker: server.to_owned(),
+            frames,
+            version: shape.version,
+        });
     }
     Ok(lanes)
 }

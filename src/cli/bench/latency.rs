@@ -6,7 +6,6 @@
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -16,6 +15,7 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 use serde_json::json;
 
+use super::blocking::Blocking;
 use super::consume::Reading;
 use super::end_to_end::Arrivals;
 use super::frame::{ProduceFrames, Shape};
@@ -73,7 +73,7 @@ pub(super) struct Pace {
 /// A connection of the load.
 pub(super) struct Lane {
     pub(super) broker: String,
-    pub(super) stream: TcpStream,
+    pub(super) stream: Blocking,
     pub(super) frames: ProduceFrames,
     pub(super) version: i16,
 }
@@ -120,8 +120,8 @@ async fn open(args: &Args) -> Result<(Vec<Lane>, Vec<Arrivals>), Failure> {
         };
         let noise = Noise::new(seed() ^ u64::try_from(at).expect("a connection's number"));
         let frames = ProduceFrames::new(&shape, &share.partitions, noise)
-            .map_err(|source| ClientError::Encode { broker: share.broker.clone(), source })?;
-        lanes.push(Lane { stream: blocking(stream)?, broker: share.broker.clone(), frames, version });
+            .map_err(|source| ClientError::Encode { broker: share.broker.address.clone(), source })?;
+        lanes.push(Lane { stream: Blocking::new(stream)?, broker: share.broker.address.clone(), frames, version });
         if args.end_to_end {
             let reading = Reading { share, topic: args.topic.topic.clone(), topic_id: topic.topic_id, timeout };
             let lane = u64::try_from(at).expect("a connection's number");
@@ -129,12 +129,6 @@ async fn open(args: &Args) -> Result<(Vec<Lane>, Vec<Arrivals>), Failure> {
         }
     }
     Ok((lanes, arrivals))
-}
-
-/// Takes a stream out of its runtime.
-pub(super) fn blocking(stream: tokio::net::TcpStream) -> Result<TcpStream, Failure> {
-    let stream = stream.into_std().and_then(|stream| stream.set_nonblocking(false).map(|()| stream));
-    stream.map_err(|source| Failure::Io { what: "setting up a connection", source })
 }
 
 /// Starts a thread that sends on all lanes, and one per lane that receives.
@@ -148,10 +142,10 @@ pub(super) fn start(
     let io = |source| Failure::Io { what: "starting a thread", source };
     let mut workers = Vec::new();
     let mut outgoing = Vec::new();
-    for (lane, at) in lanes.into_iter().zip(0..) {
+    for (mut lane, at) in lanes.into_iter().zip(0..) {
         let sent = Arc::new(AtomicU64::new(0));
         let receiver = Receiver {
-            stream: lane.stream.try_clone().map_err(io)?,
+            stream: lane.stream.reader().map_err(io)?,
             broker: lane.broker.clone(),
             version: lane.version,
             lane: at,
@@ -193,7 +187,7 @@ fn send_all(
         number += 1;
     }
     // Wakes the receivers, which then see that the meter has stopped.
-    lanes.iter().for_each(|(lane, _)| drop(lane.stream.shutdown(Shutdown::Both)));
+    lanes.iter().for_each(|(lane, _)| drop(lane.stream.shutdown()));
     Ok(histogram())
 }
 
@@ -207,7 +201,7 @@ fn sharpen_timer() {
 
 /// Takes the answers of one connection.
 struct Receiver {
-    stream: TcpStream,
+    stream: Blocking,
     broker: String,
     version: i16,
     lane: u64,

@@ -4,6 +4,7 @@
 //! allocates nothing for a record, and has one task per connection. Each record is distinct and does not compress.
 //! Batches get their CRC during the run, and those read are checked. Megabytes are 10^6 bytes of batches with headers.
 
+mod blocking;
 mod consume;
 mod echo;
 mod end_to_end;

@@ -8,13 +8,12 @@ use bytes::{Bytes, BytesMut};
 use hdrhistogram::Histogram;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::frame::{ProduceFrames, Shape};
 use super::meter::{Meter, Timing, histogram, record, watch};
 use super::noise::Noise;
 use super::setup::{Share, Topic, runtime, shares, start, threads};
-use crate::cli::client::{ClientError, Connection, take_frame};
+use crate::cli::client::{ClientError, Connection, Stream, take_frame};
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::produce::{acks, now_ms};
 use crate::cli::value;
@@ -136,7 +135,7 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
         producer,
     };
     let frames = ProduceFrames::new(&shape, &job.share.partitions, Noise::new(job.seed))
-        .map_err(|source| ClientError::Encode { broker: job.share.broker.clone(), source })?;
+        .map_err(|source| ClientError::Encode { broker: job.share.broker.address.clone(), source })?;
     let (times, sent, buffer) = (histogram(), VecDeque::new(), BytesMut::with_capacity(READ_BYTES));
     let mut load = Load { job: &job, stream, version, frames, sent, buffer, next_answer: 0, times };
     load.run().await?;
@@ -160,7 +159,7 @@ async fn producer_id(connection: &mut Connection, timeout: Duration) -> Result<(
 /// The load on one connection.
 struct Load<'a> {
     job: &'a Job,
-    stream: TcpStream,
+    stream: Stream,
     version: i16,
     frames: ProduceFrames,
     /// When each request under way was sent.
@@ -182,7 +181,7 @@ impl Load<'_> {
             }
         }
         // Waits for all answers at the end, so that the next load starts on an idle broker.
-        let (after, broker) = (self.job.settings.timeout, self.job.share.broker.clone());
+        let (after, broker) = (self.job.settings.timeout, self.job.share.broker.address.clone());
         let drained = tokio::time::timeout(after, async {
             while !self.sent.is_empty() {
                 self.receive().await?;
@@ -197,14 +196,15 @@ impl Load<'_> {
         if self.job.settings.acks != 0 {
             self.sent.push_back(Instant::now());
         }
-        self.stream.write_all(frame).await.map_err(|source| self.io(source))
+        self.stream.write_all(frame).await.map_err(|source| self.io(source))?;
+        self.stream.flush().await.map_err(|source| self.io(source))
     }
 
     /// Waits for bytes, and takes all answers that are complete then.
     async fn receive(&mut self) -> Result<(), Failure> {
         self.buffer.reserve(READ_BYTES);
         if self.stream.read_buf(&mut self.buffer).await.map_err(|source| self.io(source))? == 0 {
-            let broker = self.job.share.broker.clone();
+            let broker = self.job.share.broker.address.clone();
             return Err(ClientError::Closed { broker, api: ApiKey::Produce }.into());
         }
         let now = Instant::now();
@@ -231,15 +231,15 @@ impl Load<'_> {
     fn check(&mut self, frame: Bytes) -> Result<(), Failure> {
         let expected = self.next_answer;
         self.next_answer = expected.wrapping_add(1);
-        check_produced(frame, self.version, expected, &self.job.share.broker)
+        check_produced(frame, self.version, expected, &self.job.share.broker.address)
     }
 
     fn io(&self, source: std::io::Error) -> Failure {
-        ClientError::Io { broker: self.job.share.broker.clone(), source }.into()
+        ClientError::Io { broker: self.job.share.broker.address.clone(), source }.into()
     }
 
     fn frame_error(&self, source: crate::protocol::frame::FrameError) -> Failure {
-        ClientError::Frame { broker: self.job.share.broker.clone(), source }.into()
+        ClientError::Frame { broker: self.job.share.broker.address.clone(), source }.into()
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::meter::{Worker, histogram};
-use crate::cli::client::{Client, ClientError, OffsetSpec, RETRY_PAUSE};
+use crate::cli::client::{Client, ClientError, Endpoint, OffsetSpec, RETRY_PAUSE};
 use crate::cli::connect::{Failure, config};
 use crate::cli::topic::delete_topics;
 use crate::cli::value;
@@ -144,10 +144,10 @@ fn refused(verb: &str, topic: &str, code: ErrorCode, message: Option<&str>) -> C
 }
 
 /// What one connection works on: partitions of one leader.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) struct Share {
-    /// The leader's address.
-    pub(super) broker: String,
+    /// The leader.
+    pub(super) broker: Endpoint,
     pub(super) partitions: Vec<i32>,
 }
 
@@ -175,7 +175,7 @@ pub(super) fn shares(
         }
         .into());
     }
-    let share = |(leader, partitions): (usize, _)| Share { broker: addresses[leader].clone(), partitions };
+    let share = |(leader, partitions): (usize, _)| Share { broker: client.endpoint(addresses[leader]), partitions };
     Ok(dealt.into_iter().map(share).collect())
 }
 

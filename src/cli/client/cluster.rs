@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::connection::Connection;
+use super::connection::{Connection, Endpoint};
+use super::credentials::Credentials;
 use super::error::ClientError;
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
@@ -20,6 +21,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct Client {
     bootstrap: Vec<String>,
+    credentials: Credentials,
     timeout: Duration,
     /// The connection to one of the given addresses.
     first: Connection,
@@ -35,19 +37,24 @@ impl Client {
     /// Connects to the first address that answers, and learns the others from it. A request may take `timeout`.
     ///
     /// # Errors
-    /// If none answers.
-    pub async fn connect(bootstrap: &[String], timeout: Duration) -> Result<Self, ClientError> {
+    /// If none answers, or one refuses the client.
+    pub async fn connect(
+        bootstrap: &[String],
+        credentials: Credentials,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
         let mut client = Self {
             bootstrap: bootstrap.to_vec(),
             timeout,
-            first: open_any(bootstrap, timeout).await?,
+            first: open_any(bootstrap, &credentials, timeout).await?,
+            credentials,
             brokers: BTreeMap::new(),
             controller: -1,
             connections: BTreeMap::new(),
             version_limits: &[],
             reads_committed: false,
         };
-        client.metadata(Some(&[]), false).await?;
+        client.metadata(Some(&[]), false).await.map_err(|error| client.credentials.hinted(error, ApiKey::Metadata))?;
         Ok(client)
     }
 
@@ -85,6 +92,12 @@ impl Client {
         &self.brokers
     }
 
+    /// How a connection of the caller's own gets to this address.
+    #[must_use]
+    pub fn endpoint(&self, address: &str) -> Endpoint {
+        Endpoint { address: address.to_owned(), credentials: self.credentials.clone() }
+    }
+
     /// A connection to any broker.
     ///
     /// # Errors
@@ -94,7 +107,7 @@ impl Client {
             // The given brokers may be away while others, known from their metadata, are up.
             let learnt = self.brokers.values().filter(|address| !self.bootstrap.contains(address));
             let all: Vec<String> = self.bootstrap.iter().chain(learnt).cloned().collect();
-            self.first = open_any(&all, self.timeout).await?;
+            self.first = open_any(&all, &self.credentials, self.timeout).await?;
         }
         Ok(&mut self.first)
     }
@@ -122,7 +135,7 @@ impl Client {
             api: ApiKey::Metadata,
             what: format!("broker {id}"),
         })?;
-        Ok(Connection::open(address, self.timeout).await?.limited_to(self.version_limits))
+        Ok(Connection::open(&self.endpoint(address), self.timeout).await?.limited_to(self.version_limits))
     }
 
     /// Asks any broker.
@@ -255,12 +268,17 @@ pub(super) fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-async fn open_any(bootstrap: &[String], timeout: Duration) -> Result<Connection, ClientError> {
+async fn open_any(
+    bootstrap: &[String],
+    credentials: &Credentials,
+    timeout: Duration,
+) -> Result<Connection, ClientError> {
     let mut errors = Vec::new();
     for broker in bootstrap {
-        match Connection::open(broker, timeout).await {
+        match Connection::open(&Endpoint { address: broker.clone(), credentials: credentials.clone() }, timeout).await {
             Ok(connection) => return Ok(connection),
-            Err(error) => errors.push(error),
+            Err(error @ ClientError::Denied { .. }) => return Err(error),
+            Err(error) => errors.push(credentials.hinted(error, ApiKey::ApiVersions)),
         }
     }
     match errors.len() {

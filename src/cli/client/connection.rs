@@ -3,6 +3,7 @@
 //! Each answer must have the correlation id that is due. After a failure the connection is not used again, because half
 //! a frame may be on its way. Memory for an answer grows with the bytes that have come, not with the announced size.
 //! The connection has no tasks: it sends and receives only while the caller awaits one of its methods.
+//! Late in a session it signs in again (KIP-368), before the next request that has no other one under way.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,16 +11,21 @@ use std::io::IoSlice;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout};
 
+use super::credentials::{Credentials, Login, refusal_of_tls};
 use super::error::ClientError;
+use super::sasl::Exchange;
+use super::stream::Stream;
+use crate::config::Mechanism;
 use crate::net::connect as connect_to;
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::{self, SIZE_BYTES};
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use crate::protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
 use crate::protocol::wire::{Message, Request};
 
 /// What the broker's logs call this client.
@@ -61,11 +67,25 @@ impl Versions {
     }
 }
 
-/// A connection whose versions have been agreed on.
+/// A broker's address, and what gets a client in there.
+#[derive(Clone, Debug, Default)]
+pub struct Endpoint {
+    /// `host:port`.
+    pub address: String,
+    /// TLS and the login.
+    pub credentials: Credentials,
+}
+
+/// A connection whose versions have been agreed on, and whose client has signed in.
 #[derive(Debug)]
 pub struct Connection {
     broker: String,
-    stream: TcpStream,
+    stream: Stream,
+    credentials: Credentials,
+    /// How long each step of a login may take.
+    patience: Duration,
+    /// From when on the client signs in again.
+    renew_at: Option<Instant>,
     versions: Versions,
     has_transactions_v2: bool,
     next_id: i32,
@@ -76,20 +96,32 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to `host:port` and asks for the broker's versions, each within `patience`.
+    /// Connects to `host:port`, begins TLS, asks for the broker's versions and signs in, each within `patience`.
     ///
     /// # Errors
-    /// If the broker cannot be reached or does not answer as a Kafka broker does.
-    pub async fn open(broker: &str, patience: Duration) -> Result<Self, ClientError> {
+    /// If the broker cannot be reached, does not answer as a Kafka broker does, or refuses the client.
+    pub async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ClientError> {
+        let Endpoint { address: broker, credentials } = endpoint;
         let connect = |source| ClientError::Connect { broker: broker.to_owned(), source };
         let stream = match timeout(patience, connect_to(broker)).await {
             Ok(connected) => connected.map_err(connect)?,
             Err(_) => return Err(connect(io::Error::from(io::ErrorKind::TimedOut))),
         };
         stream.set_nodelay(true).map_err(connect)?;
+        let stream = match credentials.tls.clone() {
+            None => Stream::Plain(stream),
+            Some(config) => {
+                let begun = timeout(patience, Stream::tls(config, broker, stream)).await;
+                let begun = begun.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+                begun.map_err(|source| refusal_of_tls(ClientError::Handshake { broker: broker.to_owned(), source }))?
+            }
+        };
         let mut connection = Self {
             broker: broker.to_owned(),
             stream,
+            credentials: credentials.clone(),
+            patience,
+            renew_at: None,
             versions: Versions::default(),
             has_transactions_v2: false,
             next_id: 0,
@@ -97,8 +129,67 @@ impl Connection {
             spare: None,
             usable: true,
         };
-        connection.versions = connection.agree(patience).await?;
+        connection.versions = connection.agree(patience).await.map_err(refusal_of_tls)?;
+        connection.sign_in().await?;
         Ok(connection)
+    }
+
+    async fn sign_in(&mut self) -> Result<(), ClientError> {
+        let Some(login) = self.credentials.login.clone() else { return Ok(()) };
+        let began = Instant::now();
+        // Boxed, so that the future of every request does not carry its size.
+        let lifetime = Box::pin(self.exchange(&login)).await.inspect_err(|_| self.usable = false)?;
+        self.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 2));
+        Ok(())
+    }
+
+    /// Returns how long the session lasts, if it ends.
+    async fn exchange(&mut self, login: &Login) -> Result<Option<Duration>, ClientError> {
+        let (mechanism, has_token) = (login.mechanism.name(), login.mechanism == Mechanism::OauthBearer);
+        let user = if has_token { String::new() } else { format!(" as {}", login.user) };
+        let what = format!("signing in{user} with {mechanism} at broker {}", self.broker);
+        let denied = |why: String| ClientError::Denied { what: what.clone(), why };
+        let handshake = self.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
+        let offered: Vec<&str> = handshake.mechanisms.iter().map(|name| &**name).collect();
+        match handshake.error_code {
+            ErrorCode::NONE => {}
+            ErrorCode::UNSUPPORTED_SASL_MECHANISM if !offered.is_empty() => {
+                return Err(denied(format!("the broker offers {}: choose one with --mechanism", offered.join(", "))));
+            }
+            code => {
+                let protocol = if self.credentials.tls.is_some() { "SSL" } else { "PLAINTEXT" };
+                return Err(denied(format!("{code}; if this port has no login, give --security-protocol {protocol}")));
+            }
+        }
+        let (mut exchange, mut message) = Exchange::begin(login);
+        loop {
+            let said = self.ask(&SaslAuthenticateRequest { auth_bytes: message.into() }).await?;
+            if said.error_code.is_error() {
+                let why = said.error_message.as_deref().unwrap_or(said.error_code.meaning());
+                let check = if has_token { "the token" } else { "the user and the password" };
+                return Err(denied(format!("{why}; check {check}. The broker's log has the reason")));
+            }
+            match exchange.step(login, &said.auth_bytes).map_err(|why| denied(why.to_owned()))? {
+                Some(next) => (exchange, message) = next,
+                None => {
+                    return Ok(u64::try_from(said.session_lifetime_ms)
+                        .ok()
+                        .filter(|ms| *ms > 0)
+                        .map(Duration::from_millis));
+                }
+            }
+        }
+    }
+
+    /// One request of a login, and its answer.
+    async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+        self.send_at(self.version(R::API)?, request, true).await?;
+        self.receive::<R>(self.patience).await
+    }
+
+    async fn renew(&mut self) -> Result<(), ClientError> {
+        let is_due = self.due.is_empty() && self.renew_at.is_some_and(|at| at <= Instant::now());
+        if is_due { self.sign_in().await } else { Ok(()) }
     }
 
     async fn agree(&mut self, patience: Duration) -> Result<Versions, ClientError> {
@@ -182,6 +273,7 @@ impl Connection {
     /// # Errors
     /// If it could not be sent.
     pub async fn send<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
+        self.renew().await?;
         self.send_at(self.version(R::API)?, request, true).await
     }
 
@@ -190,6 +282,7 @@ impl Connection {
     /// # Errors
     /// If it could not be sent.
     pub async fn send_unanswered<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
+        self.renew().await?;
         self.send_at(self.version(R::API)?, request, false).await
     }
 
@@ -252,9 +345,11 @@ impl Connection {
 
     /// Returns the stream and the version of an API, for loads that write frames. No request may be under way.
     ///
+    /// Such a load ends with its session: it does not sign in again.
+    ///
     /// # Errors
     /// If there is no version in common.
-    pub fn into_stream<R: Message>(self) -> Result<(TcpStream, i16), ClientError> {
+    pub fn into_stream<R: Message>(self) -> Result<(Stream, i16), ClientError> {
         assert!(self.due.is_empty(), "the stream is given away between requests");
         let version = self.version(R::API)?;
         Ok((self.stream, version))
@@ -276,11 +371,16 @@ pub enum ReadFrameError {
 ///
 /// # Errors
 /// If the connection fails, or the size is invalid.
-pub async fn read_frame(stream: &mut TcpStream, spare: Option<Bytes>) -> Result<Option<Bytes>, ReadFrameError> {
+pub async fn read_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+    spare: Option<Bytes>,
+) -> Result<Option<Bytes>, ReadFrameError> {
     let mut front = [0; SIZE_BYTES];
-    match stream.read(&mut front).await? {
-        0 => return Ok(None),
-        got => stream.read_exact(&mut front[got..]).await.map(drop)?,
+    match stream.read(&mut front).await {
+        Ok(0) => return Ok(None),
+        // To TLS, an end without its farewell is an error. Between two frames nothing is cut off.
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        got => stream.read_exact(&mut front[got?..]).await.map(drop)?,
     }
     let size = frame::response_size(front)?;
     let mut frame = spare.and_then(|spare| spare.try_into_mut().ok()).unwrap_or_default();
@@ -312,7 +412,7 @@ pub fn take_frame(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, frame::
     }
 }
 
-async fn write_all(stream: &mut TcpStream, chunks: &[Bytes]) -> io::Result<()> {
+async fn write_all(stream: &mut Stream, chunks: &[Bytes]) -> io::Result<()> {
     let mut slices: Vec<IoSlice<'_>> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
     let mut left = &mut slices[..];
     IoSlice::advance_slices(&mut left, 0);
@@ -322,7 +422,7 @@ async fn write_all(stream: &mut TcpStream, chunks: &[Bytes]) -> io::Result<()> {
             written => IoSlice::advance_slices(&mut left, written),
         }
     }
-    Ok(())
+    stream.flush().await
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 use std::future::Future;
 
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::protocol::frame::{decode_body, encode_response};
@@ -53,6 +53,10 @@ where
     tokio::join!(client(address), serve).0
 }
 
+fn plain(address: String) -> Endpoint {
+    Endpoint { address, ..Endpoint::default() }
+}
+
 fn metadata(id: i32, controller: i32) -> Vec<u8> {
     let response = MetadataResponse { controller_id: controller, ..MetadataResponse::default() };
     encode_response(2, id, &response).unwrap().concat()
@@ -61,7 +65,7 @@ fn metadata(id: i32, controller: i32) -> Vec<u8> {
 #[tokio::test]
 async fn requests_under_way_get_their_answers_in_order_however_they_are_cut() {
     let client = |address: String| async move {
-        let mut connection = Connection::open(&address, PATIENCE).await.unwrap();
+        let mut connection = Connection::open(&plain(address), PATIENCE).await.unwrap();
         assert_eq!(connection.version(ApiKey::Metadata).unwrap(), 2);
         for _ in 0..2 {
             connection.send(&MetadataRequest::default()).await.unwrap();
@@ -87,7 +91,7 @@ async fn requests_under_way_get_their_answers_in_order_however_they_are_cut() {
 
 #[tokio::test]
 async fn a_broker_that_is_older_is_asked_in_its_own_versions() {
-    let client = |address: String| async move { Connection::open(&address, PATIENCE).await.unwrap() };
+    let client = |address: String| async move { Connection::open(&plain(address), PATIENCE).await.unwrap() };
     let broker = |mut broker: Broker| async move {
         let (header, _) = broker.request().await;
         let key = ApiVersion { api_key: ApiKey::Metadata.key(), min_version: 0, max_version: 1 };
@@ -116,7 +120,7 @@ fn a_version_that_has_no_names_for_topics_is_not_asked_in() {
 #[tokio::test]
 async fn an_answer_to_another_request_ends_the_connection() {
     let client = |address: String| async move {
-        let mut connection = Connection::open(&address, PATIENCE).await.unwrap();
+        let mut connection = Connection::open(&plain(address), PATIENCE).await.unwrap();
         let error = connection.call(&MetadataRequest::default(), PATIENCE).await.unwrap_err();
         assert!(!connection.is_usable());
         error
@@ -133,7 +137,7 @@ async fn an_answer_to_another_request_ends_the_connection() {
 #[tokio::test]
 async fn a_closed_connection_names_the_broker_and_what_was_asked() {
     let client = |address: String| async move {
-        let mut connection = Connection::open(&address, PATIENCE).await.unwrap();
+        let mut connection = Connection::open(&plain(address), PATIENCE).await.unwrap();
         connection.call(&MetadataRequest::default(), PATIENCE).await.unwrap_err()
     };
     let broker = |mut broker: Broker| async move {
@@ -147,7 +151,7 @@ async fn a_closed_connection_names_the_broker_and_what_was_asked() {
 
 #[tokio::test]
 async fn another_protocol_is_recognised_by_its_frame() {
-    let client = |address: String| async move { Connection::open(&address, PATIENCE).await.unwrap_err() };
+    let client = |address: String| async move { Connection::open(&plain(address), PATIENCE).await.unwrap_err() };
     let broker = |mut broker: Broker| async move {
         broker.request().await;
         broker.write(b"HTTP/1.1 400 Bad Request\r\n").await;

@@ -19,6 +19,32 @@ pub enum ClientError {
         /// What the operating system said.
         source: io::Error,
     },
+    /// The connection ended, or stayed silent, before TLS had begun.
+    #[error(
+        "no TLS with broker {broker}: {source}; if this port has no TLS, give --security-protocol PLAINTEXT or SASL_PLAINTEXT"
+    )]
+    Handshake {
+        /// The broker's address.
+        broker: String,
+        /// What went wrong.
+        source: io::Error,
+    },
+    /// One side does not take the other's certificate or login. Trying again would not help.
+    #[error("{what} failed: {why}")]
+    Denied {
+        /// What was tried, and with which broker.
+        what: String,
+        /// Why it failed, and what to do.
+        why: String,
+    },
+    /// An error that may come from a missing flag.
+    #[error("{error}; {hint}")]
+    Hinted {
+        /// The error.
+        error: Box<ClientError>,
+        /// What to try.
+        hint: &'static str,
+    },
     /// None of the given addresses led to a broker.
     #[error("no broker answers: {}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     NoBroker(Vec<ClientError>),
@@ -147,6 +173,15 @@ fn with_reason(code: &ErrorCode, message: Option<&str>) -> String {
 }
 
 impl ClientError {
+    /// Makes an error of a broker's code, if that is one.
+    ///
+    /// # Errors
+    /// The refusal of `what`.
+    pub fn check(what: &str, code: ErrorCode, message: Option<&str>) -> Result<(), Self> {
+        let refused = || Self::Refused { what: what.to_owned(), code, message: message.map(ToOwned::to_owned) };
+        if code.is_error() { Err(refused()) } else { Ok(()) }
+    }
+
     /// Returns the broker's error code, if the broker refused the request.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
@@ -161,13 +196,16 @@ impl ClientError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Refused { code, .. } => code.is_retriable(),
+            Self::Hinted { error, .. } => error.is_retriable(),
             Self::NoBroker(_)
+            | Self::Handshake { .. }
             | Self::Connect { .. }
             | Self::Timeout { .. }
             | Self::Closed { .. }
             | Self::Io { .. }
             | Self::NoLeader { .. } => true,
             Self::Frame { .. }
+            | Self::Denied { .. }
             | Self::Malformed { .. }
             | Self::OutOfOrder { .. }
             | Self::Encode { .. }

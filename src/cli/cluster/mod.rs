@@ -1,5 +1,6 @@
 //! `ottla cluster ...`: the cluster as a whole.
 
+mod certs;
 mod drain;
 mod health;
 mod remove;
@@ -7,12 +8,15 @@ mod status;
 mod unsafe_recover;
 mod upgrade;
 
+pub(super) use status::BROKER_RESOURCE;
+pub(super) use upgrade::levels;
+
 use clap::Subcommand;
 
 use super::connect;
 use super::exit::Exit;
 
-/// Look at the cluster as a whole, and take brokers out of it.
+/// Look at the cluster as a whole, take brokers out of it, and make its certificates.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -26,6 +30,7 @@ enum Command {
     Drain(drain::Args),
     Remove(remove::Args),
     Upgrade(upgrade::Args),
+    Certs(certs::Args),
 }
 
 /// Runs `ottla cluster ...`.
@@ -35,6 +40,7 @@ pub fn run(args: &Args) -> Exit {
         Command::Drain(args) => connect::run(drain::run(args)),
         Command::Remove(args) => connect::run(remove::run(args)),
         Command::Upgrade(args) => connect::run(upgrade::run(args)),
+        Command::Certs(args) => connect::finish(certs::run(args)),
         Command::UnsafeRecover(args) => unsafe_recover::run(args),
     }
 }

@@ -24,7 +24,7 @@ use crate::protocol::messages::{
 };
 
 /// DescribeConfigs' and AlterConfigs' number for brokers.
-pub(super) const BROKER_RESOURCE: i8 = 4;
+pub(in crate::cli) const BROKER_RESOURCE: i8 = 4;
 /// The time between two looks of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
 /// DescribeCluster's number for the endpoints of brokers.
@@ -79,8 +79,8 @@ async fn watch(args: &Args) -> Result<(), Failure> {
                     return Ok(());
                 }
             }
-            Err(error) if error.is_retriable() => eprintln!("ottla: {error}"),
-            Err(error) => return Err(error.into()),
+            Err(Failure::Client(error)) if error.is_retriable() => eprintln!("ottla: {error}"),
+            Err(failure) => return Err(failure),
         }
         sleep(WATCH_EVERY).await;
         if args.format == Format::Table {
@@ -89,7 +89,7 @@ async fn watch(args: &Args) -> Result<(), Failure> {
     }
 }
 
-async fn look_with(kept: &mut Option<Client>, args: &Args) -> Result<Health, ClientError> {
+async fn look_with(kept: &mut Option<Client>, args: &Args) -> Result<Health, Failure> {
     let mut client = match kept.take() {
         Some(client) => client,
         None => args.connect.client().await?,

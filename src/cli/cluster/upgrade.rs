@@ -22,13 +22,13 @@ pub struct Args {
 
 /// The cluster's level, and the newest level that one of its brokers knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Levels {
+pub(in crate::cli) struct Levels {
     pub(super) now: i16,
     pub(super) newest: i16,
 }
 
 /// Asks a broker for the levels; `None` if it is Apache Kafka's, or of a version without levels.
-pub(super) async fn levels(client: &mut Client) -> Result<Option<Levels>, ClientError> {
+pub(in crate::cli) async fn levels(client: &mut Client) -> Result<Option<Levels>, ClientError> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),

@@ -23,10 +23,12 @@ const STOP_PATIENCE: Duration = Duration::from_secs(10);
 /// Broker 1 takes the ports 9092 (Kafka), 9192 (other brokers) and 9644 (metrics and probes), each further broker the
 /// next ones. Keys of the configuration can be set for all of them in the environment, like OTTLA_LOG_LEVEL=warn.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  ottla dev\n  ottla dev -n 1\n  ottla dev -n 5 --data-dir ./cluster\n  \
+#[command(
+    after_help = "Examples:\n  ottla dev\n  ottla dev -n 1\n  ottla dev --secure\n  ottla dev -n 5 --data-dir ./cluster\n  \
 OTTLA_BROKER_DURABILITY=page-cache ottla dev --port 19092\n\n\
 A broker may be killed to see what happens: the others go on, and the command that starts it again is shown.\n\n\
-Exit codes: 0 stopped, 1 the cluster did not come about or no broker is left, 2 wrong arguments.")]
+Exit codes: 0 stopped, 1 the cluster did not come about or no broker is left, 2 wrong arguments."
+)]
 pub struct Args {
     /// How many brokers.
     #[arg(short, long, value_name = "BROKERS", default_value_t = 3, value_parser = value::number(1, BROKERS_MAX))]
@@ -38,6 +40,10 @@ pub struct Args {
     /// end.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// Close the cluster: TLS and a login for clients, certificates between brokers, ACLs. The user admin may do
+    /// everything, and gets a profile.
+    #[arg(long)]
+    secure: bool,
 }
 
 /// Runs `ottla dev`.
@@ -60,9 +66,10 @@ pub fn run(args: &Args) -> Exit {
 
 pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
     let mut stop = Stop::listen().map_err(DevError::io("listen for signals"))?;
-    let plan = Plan::new(args.number, args.port)?;
+    let mut plan = Plan::new(args.number, args.port)?;
     plan.check_ports()?;
     let data = plan::Data::open(args.data_dir.as_deref(), args.number)?;
+    plan.close(&data, args.secure)?;
     let mut brokers = Brokers::start(&plan, data)?;
     let ended = supervise(&plan, &mut brokers, &mut stop).await;
     say(format_args!("ottla: stopping"));

@@ -37,6 +37,12 @@ pub enum DevError {
         /// What the operating system said.
         source: io::Error,
     },
+    /// The certificates could not be made.
+    #[error("making certificates: {0}")]
+    Certificates(String),
+    /// The directory belongs to a closed cluster, whose ACLs would refuse every client without a login.
+    #[error("{} holds the data of a secure cluster: start it with --secure", .0.display())]
+    Secure(PathBuf),
     /// A broker ended before it was ready.
     #[error("broker-{broker} ended before the cluster was ready ({how})")]
     NotReady {
@@ -58,8 +64,10 @@ impl DevError {
 
     pub(super) fn exit(&self) -> Exit {
         match self {
-            Self::Ports { .. } | Self::MoreBrokers { .. } => Exit::Usage,
-            Self::InUse(_) | Self::Io { .. } | Self::NotReady { .. } | Self::NoneLeft => Exit::Failed,
+            Self::Ports { .. } | Self::MoreBrokers { .. } | Self::Secure(_) => Exit::Usage,
+            Self::InUse(_) | Self::Certificates(_) | Self::Io { .. } | Self::NotReady { .. } | Self::NoneLeft => {
+                Exit::Failed
+            }
         }
     }
 }

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::error::{DevError, say};
+use crate::cli::certificates::{DAYS, Directory, LOCAL_HOSTS};
+use crate::cli::value::for_shell;
 
 /// The most brokers whose ports do not overlap.
 pub(super) const BROKERS_MAX: u16 = 100;
@@ -20,6 +22,8 @@ const ADMIN_PORT: u16 = 552;
 pub(super) struct Plan {
     number: u16,
     port: u16,
+    /// The certificates, if the cluster is closed.
+    secure: Option<Directory>,
 }
 
 impl Plan {
@@ -30,9 +34,27 @@ impl Plan {
     pub(super) fn new(number: u16, port: u16) -> Result<Self, DevError> {
         let last = u32::from(port) + u32::from(ADMIN_PORT) + u32::from(number) - 1;
         match u16::try_from(last) {
-            Ok(_) => Ok(Self { number, port }),
+            Ok(_) => Ok(Self { number, port, secure: None }),
             Err(_) => Err(DevError::Ports { port, number, last }),
         }
+    }
+
+    /// Makes certificates and the profile of `admin`, if the cluster `is_secure`.
+    ///
+    /// # Errors
+    /// If they cannot be written, or the data is that of a secure cluster and this one is not.
+    pub(super) fn close(&mut self, data: &Data, is_secure: bool) -> Result<(), DevError> {
+        let path = data.path.join("certs");
+        if !is_secure {
+            return if path.join("ca.key").exists() { Err(DevError::Secure(data.path.clone())) } else { Ok(()) };
+        }
+        let made = Directory::open(&path).and_then(|directory| {
+            let hosts = LOCAL_HOSTS.map(str::to_owned);
+            self.brokers().try_for_each(|broker| directory.broker(broker.into(), &hosts, DAYS))?;
+            directory.write_profile(&self.bootstrap()).map(|()| directory)
+        });
+        self.secure = Some(made.map_err(DevError::Certificates)?);
+        Ok(())
     }
 
     pub(super) fn brokers(&self) -> impl Iterator<Item = u16> + use<> {
@@ -73,14 +95,22 @@ impl Plan {
     pub(super) fn environment(&self, broker: u16, data: &Data) -> Vec<(&'static str, String)> {
         let [kafka, cluster, admin] = self.ports(broker).map(|(port, _)| Self::address(port));
         let seeds: Vec<String> = self.brokers().map(|seed| Self::address(self.ports(seed)[1].0)).collect();
-        vec![
+        let mut all = vec![
             ("OTTLA_BROKER_ID", broker.to_string()),
             ("OTTLA_BROKER_DATA_DIR", data.of(broker).display().to_string()),
             ("OTTLA_KAFKA_LISTEN", kafka),
             ("OTTLA_CLUSTER_LISTEN", cluster),
             ("OTTLA_CLUSTER_SEEDS", seeds.join(",")),
             ("OTTLA_ADMIN_LISTEN", admin),
-        ]
+        ];
+        if let Some(directory) = &self.secure {
+            all.extend([
+                ("OTTLA_KAFKA_PROTOCOL", "SASL_SSL".to_owned()),
+                ("OTTLA_TLS_DIR", directory.of_broker(broker.into()).display().to_string()),
+                ("OTTLA_SECURITY_ADMIN_PASSWORD", format!("file:{}", directory.password_file().display())),
+            ]);
+        }
+        all
     }
 
     /// The command that starts a broker by hand.
@@ -109,10 +139,20 @@ impl Plan {
         }
         let (data, kept) = (data.path.display(), if data.is_temporary { "removed" } else { "kept" });
         text += &format!("  data in {data}, {kept} at the end\n\n");
-        text += &format!(
-            "  export OTTLA_BROKERS={bootstrap}\n  ottla topic create orders --partitions 3\n  ottla cluster status\n  \
-             echo hello | kcat -P -b {bootstrap} -t orders\n  kcat -C -b {bootstrap} -t orders -o beginning -e\n\n"
-        );
+        text += &match &self.secure {
+            None => format!(
+                "  export OTTLA_BROKERS={bootstrap}\n  ottla topic create orders --partitions 3\n  ottla cluster status\n  \
+                 echo hello | kcat -P -b {bootstrap} -t orders\n  kcat -C -b {bootstrap} -t orders -o beginning -e\n\n"
+            ),
+            Some(directory) => format!(
+                "  export OTTLA_PROFILE={}\n  ottla topic create orders --partitions 3\n  ottla user set ann > ann.password\n  \
+                 ottla acl allow --principal ann --producer --topic orders\n  \
+                 echo hello | ottla produce orders --user ann --password-file ann.password\n\n\
+                 Other clients need SASL_SSL, SCRAM-SHA-256, and the authority in {}.\n",
+                for_shell(&directory.profile().to_string_lossy()),
+                directory.authority_file().display(),
+            ),
+        };
         if self.number > 1 {
             let pid = pid(self.number);
             text += &format!("To see the others take over from broker-{}: kill -9 {pid}. ", self.number);
@@ -199,7 +239,7 @@ mod tests {
     fn a_port_that_another_process_has_is_named_with_what_it_is_for() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
-        let error = Plan { number: 1, port }.check_ports().unwrap_err().to_string();
+        let error = Plan { number: 1, port, secure: None }.check_ports().unwrap_err().to_string();
         assert!(error.starts_with(&format!("port {port} (broker-1, for Kafka clients) is in use")), "{error}");
         assert!(error.contains("--port"), "{error}");
     }

@@ -38,6 +38,8 @@ ottla produce orders --transactional-id import < orders.txt\n  \
 ottla produce orders --header source=import --partition 3 < orders.txt\n\n\
 Records without a key go to one partition after another, a batch each; those with a key go where the Java client sends them.\n\
 Exit codes: 0 all acknowledged, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such topic or partition.")]
+// Here --key is the records' key, so the certificate's is only --tls-key.
+#[command(mut_arg("tls_key", |argument| argument.alias(None)))]
 pub struct Args {
     /// The topic.
     #[arg(value_parser = value::topic)]

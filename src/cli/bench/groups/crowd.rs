@@ -15,7 +15,7 @@ use super::member::{self, Member, is_retriable};
 use crate::cli::bench::meter::{histogram, record};
 use crate::cli::bench::process as proc;
 use crate::cli::bench::setup::{Topic, runtime};
-use crate::cli::client::{Client, Connection};
+use crate::cli::client::{Client, Connection, Endpoint};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_text, seconds};
 use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;
@@ -88,9 +88,9 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     }
 }
 
-async fn coordinator(client: &mut Client, group: &str) -> Result<String, Failure> {
+async fn coordinator(client: &mut Client, group: &str) -> Result<Endpoint, Failure> {
     let id = client.coordinator(group).await?;
-    Ok(client.brokers().get(&id).cloned().unwrap_or_default())
+    Ok(client.endpoint(client.brokers().get(&id).map_or("", String::as_str)))
 }
 
 /// What all members of the crowd share.
@@ -115,7 +115,7 @@ impl Crowd {
 
 type Watchers = [(&'static str, Watcher); 2];
 
-async fn crowd(args: &Args, broker: &str, member: &Member, watchers: &Watchers) -> Result<Value, Failure> {
+async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watchers) -> Result<Value, Failure> {
     let memory = || args.broker_pid.map(|pid| proc::rss_anon(pid).map(|bytes| bytes / 1_000_000));
     let memory =
         || memory().transpose().map_err(|source| Failure::Io { what: "looking at a process in /proc", source });
@@ -174,7 +174,7 @@ async fn crowd(args: &Args, broker: &str, member: &Member, watchers: &Watchers) 
     }))
 }
 
-async fn connect(args: &Args, broker: &str) -> Result<Vec<Connection>, Failure> {
+async fn connect(args: &Args, broker: &Endpoint) -> Result<Vec<Connection>, Failure> {
     let mut connections = Vec::with_capacity(args.members as usize);
     while connections.len() < args.members as usize {
         let count = OPENING.min(args.members as usize - connections.len());
@@ -227,7 +227,7 @@ async fn beat(
     Ok(ErrorCode::NONE)
 }
 
-async fn until_empty(args: &Args, broker: &str, group: &str) -> Result<(), Failure> {
+async fn until_empty(args: &Args, broker: &Endpoint, group: &str) -> Result<(), Failure> {
     let mut connection = Connection::open(broker, args.connect.timeout).await?;
     let until = Instant::now() + args.session + args.patience;
     loop {
@@ -255,10 +255,10 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn start(broker: &str, member: Member, patience: Duration) -> Self {
+    fn start(broker: &Endpoint, member: Member, patience: Duration) -> Self {
         let (phase, stop) = (Arc::new(Mutex::new("before")), Arc::new(AtomicBool::new(false)));
         let (now, ends) = (Arc::clone(&phase), Arc::clone(&stop));
-        let broker = broker.to_owned();
+        let broker = broker.clone();
         let thread = thread::spawn(move || runtime()?.block_on(watch(&broker, member, patience, &now, &ends)));
         Self { phase, stop, thread }
     }
@@ -286,7 +286,7 @@ impl Watcher {
 }
 
 async fn watch(
-    broker: &str,
+    broker: &Endpoint,
     mut member: Member,
     patience: Duration,
     phase: &Mutex<&'static str>,

@@ -12,7 +12,7 @@ use super::shares::{Share, check_offsets, shares};
 use crate::cli::bench::meter::{Meter, Timing, histogram, record, watch};
 use crate::cli::bench::produce::seed;
 use crate::cli::bench::setup::{Topic, runtime, start, threads};
-use crate::cli::client::Connection;
+use crate::cli::client::{Connection, Endpoint};
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;
@@ -119,7 +119,7 @@ pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
 
 /// Has all members join, many at the same time, each on its own connection. The load may use other connections.
 async fn enter(shares: &mut [(Share, Vec<Member>)], patience: Duration) -> Result<(), Failure> {
-    let mut all: Vec<(String, &mut Member)> = Vec::new();
+    let mut all: Vec<(Endpoint, &mut Member)> = Vec::new();
     for (share, members) in shares {
         all.extend(members.iter_mut().map(|member| (share.broker.clone(), member)));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cli::bench::setup::{Topic, deal};
-use crate::cli::client::Client;
+use crate::cli::client::{Client, Endpoint};
 use crate::cli::connect::Failure;
 
 /// Checks that the topic has a partition for each offset of a commit. Otherwise the broker would refuse every commit.
@@ -17,8 +17,8 @@ pub(super) fn check_offsets(offsets: u32, topic: &Topic) -> Result<(), Failure> 
 
 /// What one connection works on: groups of one coordinator.
 pub(super) struct Share {
-    /// The coordinator's address.
-    pub(super) broker: String,
+    /// The coordinator.
+    pub(super) broker: Endpoint,
     /// The groups' numbers and names.
     pub(super) groups: Vec<(u32, String)>,
 }
@@ -48,7 +48,7 @@ pub(super) async fn shares(
     let brokers: Vec<i32> = coordinators.keys().copied().collect();
     let mut shares = Vec::new();
     for (at, groups) in deal(coordinators.values(), connections) {
-        let broker = client.brokers().get(&brokers[at]).cloned().unwrap_or_default();
+        let broker = client.endpoint(client.brokers().get(&brokers[at]).map_or("", String::as_str));
         let groups = groups.into_iter().map(|group| (group.unsigned_abs(), name(group))).collect();
         shares.push(Share { broker, groups });
     }

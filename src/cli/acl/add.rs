@@ -1,0 +1,96 @@
+//! `ottla acl allow` and `ottla acl deny`.
+
+use std::collections::BTreeSet;
+
+use super::rules::{self, ALL, Resources};
+use crate::cli::connect::{Connect, Failure, Format};
+use crate::cli::topic::outcome::{Outcome, check};
+use crate::machine::access::{Acl, Operation, Pattern, Permission, ResourceType};
+use crate::protocol::messages::CreateAclsRequest;
+use crate::protocol::messages::create_acls::AclCreation;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The user, or * for every client; may be repeated. --user is the one who signs in.
+    #[arg(long, required = true, value_name = "USER", value_parser = rules::principal)]
+    principal: Vec<String>,
+    #[command(flatten)]
+    resources: Resources,
+    /// The names are beginnings of names.
+    #[arg(long)]
+    prefix: bool,
+    /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, or All, among others.
+    #[arg(long, num_args = 1.., value_delimiter = ',', value_parser = rules::operation)]
+    operation: Vec<Operation>,
+    /// What a producer does: Write, Describe and Create of topics, Write and Describe of transactional ids.
+    #[arg(long)]
+    producer: bool,
+    /// What a consumer does: Read and Describe of topics, Read of groups.
+    #[arg(long)]
+    consumer: bool,
+    /// From this address or range, like 10.0.0.0/8; may be repeated.
+    #[arg(long, default_value = ALL, value_parser = rules::host)]
+    host: Vec<String>,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+impl Args {
+    fn operations(&self, kind: ResourceType) -> Vec<Operation> {
+        use Operation::{Create, Describe, Read, Write};
+        let (of_producer, of_consumer): (&[Operation], &[Operation]) = match kind {
+            ResourceType::Topic => (&[Write, Describe, Create], &[Read, Describe]),
+            ResourceType::TransactionalId => (&[Write, Describe], &[]),
+            ResourceType::Group => (&[], &[Read]),
+            _ => (&[], &[]),
+        };
+        let roles = of_producer.iter().filter(|_| self.producer).chain(of_consumer.iter().filter(|_| self.consumer));
+        self.operation.iter().chain(roles).copied().collect()
+    }
+
+    fn acls(&self, permission: Permission) -> Result<Vec<Acl>, Failure> {
+        let mut all = BTreeSet::new();
+        for (resource_type, name) in self.resources.one_at_least()? {
+            let (operations, pattern) = (self.operations(resource_type), rules::pattern(resource_type, self.prefix));
+            if operations.is_empty() {
+                return Err(Failure::Usage(format!("name an --operation for {resource_type} {name:?}")));
+            }
+            if pattern == Pattern::Prefixed && name.ends_with(ALL) {
+                return Err(Failure::Usage(format!(
+                    "with --prefix, the * in {name:?} would stand for itself: leave one out"
+                )));
+            }
+            for (principal, host) in self.principal.iter().flat_map(|it| self.host.iter().map(move |host| (it, host))) {
+                all.extend(operations.iter().map(|&operation| {
+                    let (name, principal, host) = (name.to_owned(), principal.clone(), host.clone());
+                    Acl { resource_type, name, pattern, principal, host, operation, permission }
+                }));
+            }
+        }
+        Ok(all.into_iter().collect())
+    }
+}
+
+pub(super) async fn run(args: &Args, permission: Permission) -> Result<(), Failure> {
+    let acls = args.acls(permission)?;
+    let creation = |acl: &Acl| AclCreation {
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.name.as_str().into(),
+        resource_pattern_type: acl.pattern.code(),
+        principal: acl.principal.as_str().into(),
+        host: acl.host.as_str().into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    };
+    let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
+    let results = args.connect.client().await?.ask_controller(&request).await?.results;
+    let outcomes = acls
+        .iter()
+        .zip(&results)
+        .map(|(acl, it)| Outcome::new(&format!("`{acl}`"), it.error_code, it.error_message.as_deref()));
+    check("adding the ACL", &outcomes.collect::<Vec<_>>())?;
+    rules::print(&acls, args.format)
+}

@@ -1,0 +1,52 @@
+//! `ottla acl ...`: who may do what.
+
+mod add;
+mod enforce;
+mod find;
+mod rules;
+mod why;
+
+use clap::Subcommand;
+
+use super::connect;
+use super::exit::Exit;
+use crate::machine::access::Permission;
+
+/// Say who may do what, and find out why a client may or may not.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "A client may do what some ACL allows and none denies.\n\n\
+Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such ACL.")]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Allow a user something.
+    #[command(after_help = "Examples:\n  ottla acl allow --principal ann --topic orders --operation read write\n  \
+ottla acl allow --principal shop --producer --topic shop. --prefix\n  \
+ottla acl allow --principal billing --consumer --topic orders --group billing --host 10.0.0.0/8")]
+    Allow(add::Args),
+    /// Deny a user something, whatever other ACLs allow.
+    #[command(after_help = "Example:\n  ottla acl deny --principal '*' --topic payroll --operation read")]
+    Deny(add::Args),
+    Delete(find::DeleteArgs),
+    List(find::ListArgs),
+    Why(why::Args),
+    Enforce(enforce::Args),
+}
+
+/// Runs `ottla acl ...`.
+pub fn run(args: &Args) -> Exit {
+    connect::run(async {
+        match &args.command {
+            Command::Allow(args) => add::run(args, Permission::Allow).await,
+            Command::Deny(args) => add::run(args, Permission::Deny).await,
+            Command::Delete(args) => find::delete(args).await,
+            Command::List(args) => find::list(args).await,
+            Command::Why(args) => why::run(args).await,
+            Command::Enforce(args) => enforce::run(args).await,
+        }
+    })
+}

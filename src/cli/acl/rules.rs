@@ -1,0 +1,136 @@
+//! Shared by the commands for ACLs: how they are named in arguments, fetched and printed.
+
+use serde_json::{Value, json};
+
+use crate::cli::client::{Client, ClientError};
+use crate::cli::connect::{Failure, Format, print_json, print_table};
+use crate::cli::value;
+use crate::config::lenient;
+use crate::machine::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
+use crate::protocol::messages::DescribeAclsRequest;
+
+/// As a name or a host, it stands for all.
+pub(super) const ALL: &str = "*";
+/// In a filter, the code that every value fits.
+const ANY: i8 = 1;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Resources {
+    /// A topic, or * for all; may be repeated.
+    #[arg(long, value_parser = topic)]
+    topic: Vec<String>,
+    /// A group, or * for all; may be repeated.
+    #[arg(long, value_parser = value::group)]
+    group: Vec<String>,
+    /// A transactional id, or * for all; may be repeated.
+    #[arg(long, value_name = "ID", value_parser = value::transactional_id)]
+    transactional_id: Vec<String>,
+    /// The cluster itself.
+    #[arg(long)]
+    cluster: bool,
+}
+
+impl Resources {
+    pub(super) fn all(&self) -> Vec<(ResourceType, &str)> {
+        let kinds = [
+            (ResourceType::Topic, &self.topic),
+            (ResourceType::Group, &self.group),
+            (ResourceType::TransactionalId, &self.transactional_id),
+        ];
+        let named = kinds.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.as_str())));
+        named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
+    }
+
+    pub(super) fn one_at_least(&self) -> Result<Vec<(ResourceType, &str)>, Failure> {
+        let missing =
+            || Failure::Usage("name a resource: --topic, --group, --transactional-id or --cluster".to_owned());
+        Some(self.all()).filter(|all| !all.is_empty()).ok_or_else(missing)
+    }
+}
+
+/// How a name is meant. The cluster has only one.
+pub(super) fn pattern(kind: ResourceType, is_prefix: bool) -> Pattern {
+    if is_prefix && kind != ResourceType::Cluster { Pattern::Prefixed } else { Pattern::Literal }
+}
+
+fn topic(text: &str) -> Result<String, String> {
+    match lenient::unquoted(text) {
+        ALL => Ok(ALL.to_owned()),
+        name if name.ends_with(ALL) => {
+            Err("* stands only alone: write the beginning of the names, and --prefix".to_owned())
+        }
+        name => value::topic(name),
+    }
+}
+
+pub(super) fn principal(text: &str) -> Result<String, String> {
+    value::user(text).map(|user| format!("User:{user}"))
+}
+
+pub(super) fn operation(text: &str) -> Result<Operation, String> {
+    value::find_word(Operation::ALL.iter().map(|operation| (operation.name(), *operation)), text)
+}
+
+pub(super) fn host(text: &str) -> Result<String, String> {
+    match lenient::unquoted(text) {
+        host if host == ALL || host.parse::<ipnet::IpNet>().is_ok() || value::ip(host).is_ok() => Ok(host.to_owned()),
+        _ => Err("an IP address, a range like 10.0.0.0/8, or * is wanted".to_owned()),
+    }
+}
+
+/// Returns all ACLs of the cluster, by principal. Those of kinds that this version does not know are left out.
+pub(super) async fn fetch(client: &mut Client) -> Result<Vec<Acl>, ClientError> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let response = client.ask(&request).await?;
+    ClientError::check("listing ACLs", response.error_code, response.error_message.as_deref())?;
+    let all = response.resources.iter().flat_map(|resource| {
+        resource.acls.iter().filter_map(|acl| {
+            Some(Acl {
+                resource_type: ResourceType::from_code(resource.resource_type)?,
+                name: resource.resource_name.to_string(),
+                pattern: Pattern::from_code(resource.pattern_type)?,
+                principal: acl.principal.to_string(),
+                host: acl.host.to_string(),
+                operation: Operation::from_code(acl.operation)?,
+                permission: Permission::from_code(acl.permission_type)?,
+            })
+        })
+    });
+    let mut all: Vec<Acl> = all.collect();
+    all.sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
+    Ok(all)
+}
+
+pub(super) fn to_json(acl: &Acl) -> Value {
+    json!({"principal": acl.principal, "permission": acl.permission.name(), "operation": acl.operation.name(),
+           "resource_type": acl.resource_type.name(), "name": acl.name, "pattern": acl.pattern.name(), "host": acl.host})
+}
+
+pub(super) fn print(acls: &[Acl], format: Format) -> Result<(), Failure> {
+    if format == Format::Json {
+        return print_json(&json!({ "acls": acls.iter().map(to_json).collect::<Vec<_>>() }));
+    }
+    let row = |acl: &Acl| {
+        let Acl { resource_type, name, pattern, principal, host, operation, permission } = acl;
+        [
+            principal.as_str(),
+            permission.name(),
+            operation.name(),
+            resource_type.name(),
+            name.as_str(),
+            pattern.name(),
+            host.as_str(),
+        ]
+        .map(value::shown)
+    };
+    let columns = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
+    print_table(columns, &acls.iter().map(row).collect::<Vec<_>>())
+}

@@ -1,0 +1,147 @@
+//! `ottla acl why`: decides as a broker does, by the ACLs and the configuration that a broker tells.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde_json::{Value, json};
+
+use super::rules::{self, ALL, Resources};
+use crate::cli::client::{Client, ClientError};
+use crate::cli::cluster::{BROKER_RESOURCE, levels};
+use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
+use crate::cli::value;
+use crate::machine::access::{self, Acl, Acls, Operation, Permission, ResourceType};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::DescribeConfigsRequest;
+use crate::protocol::messages::describe_configs::DescribeConfigsResource;
+use crate::server::configs::SUPER_USERS;
+use crate::server::handlers::enforce::ENFORCE;
+
+/// Say whether a user may do something, and name the rule that decides.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  ottla acl why --user ann --topic orders --operation read\n  \
+ottla acl why --principal ann --group billing --operation read --host 10.1.2.3 --user admin --password-file admin.password\n\n\
+Without --principal, --user is the one asked about. The login is then the profile's, unless a password is given, too.\n\
+It needs Describe and DescribeConfigs on the cluster. The exit code is 0 whether the user may or not.")]
+pub struct Args {
+    /// The user that is asked about; left out, --user.
+    #[arg(long, value_name = "USER", value_parser = value::user)]
+    principal: Option<String>,
+    #[command(flatten)]
+    resources: Resources,
+    /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs or AlterConfigs, among others.
+    #[arg(long, required = true, num_args = 1.., value_delimiter = ',', value_parser = rules::operation)]
+    operation: Vec<Operation>,
+    /// The client's address. Left out, ACLs for certain addresses are only mentioned.
+    #[arg(long, value_name = "ADDRESS", value_parser = value::ip)]
+    host: Option<IpAddr>,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// What the brokers decide by.
+struct Rights {
+    acls: Vec<Acl>,
+    is_enforced: bool,
+    is_super: bool,
+}
+
+struct Question<'a> {
+    principal: &'a str,
+    host: Option<IpAddr>,
+    operation: Operation,
+    kind: ResourceType,
+    name: &'a str,
+}
+
+impl Question<'_> {
+    fn deciding(&self, among: impl IntoIterator<Item = Acl>) -> Option<Acl> {
+        let mut acls = Acls::default();
+        among.into_iter().for_each(|acl| _ = acls.insert(acl));
+        let client =
+            access::Client { principal: self.principal, address: self.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()) };
+        acls.deciding(client, self.operation, self.kind, self.name).cloned()
+    }
+
+    /// Returns the answer for people, and for programs.
+    fn answer(&self, rights: &Rights) -> (String, Value) {
+        let Self { principal, operation, kind, name, .. } = self;
+        let (counted, by_host): (Vec<&Acl>, Vec<&Acl>) =
+            rights.acls.iter().partition(|it| self.host.is_some() || it.host == ALL);
+        let rule = self.deciding(counted.into_iter().cloned()).filter(|_| !rights.is_super);
+        let (allows, reason, why) = match &rule {
+            _ if rights.is_super => (true, "super_user", format!("{principal} is a super user")),
+            Some(acl) => (acl.permission == Permission::Allow, "acl", format!("the ACL `{acl}` decides")),
+            None => (false, "no_acl", "no ACL allows it".to_owned()),
+        };
+        let verdict = |allows| if allows { "allowed" } else { "denied" };
+        let (is_allowed, reason, why) = match rights.is_enforced {
+            true => (allows, reason, why),
+            false => {
+                let why =
+                    format!("ACLs are not enforced. After `ottla acl enforce` it would be {}: {why}", verdict(allows));
+                (true, "not_enforced", why)
+            }
+        };
+        let may = if is_allowed { "may" } else { "may not" };
+        let mut text = format!("{}: {principal} {may} {operation} {kind} {name:?}: {why}\n", verdict(is_allowed));
+        let could_decide = |acl: &&Acl| self.deciding([Acl { host: ALL.to_owned(), ..(*acl).clone() }]).is_some();
+        let by_host: Vec<&Acl> = by_host.into_iter().filter(|_| !rights.is_super).filter(could_decide).collect();
+        text.extend(by_host.iter().map(|acl| format!("  not counted without --host: `{acl}`\n")));
+        let told = json!({
+            "principal": principal, "operation": operation.name(), "resource_type": kind.name(), "name": name,
+            "allowed": is_allowed, "reason": reason, "acl": rule.as_ref().map(rules::to_json),
+            "not_counted": by_host.into_iter().map(rules::to_json).collect::<Vec<_>>(),
+        });
+        (text, told)
+    }
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    let (resources, mut connect) = (args.resources.one_at_least()?, args.connect.clone());
+    let profile = connect.login.profile().map_err(Failure::Usage)?;
+    let user = args.principal.clone().or_else(|| connect.login.take_subject(&profile));
+    let user =
+        user.ok_or_else(|| Failure::Usage("name the user that is asked about: --user or --principal".to_owned()))?;
+    let principal = &format!("User:{user}");
+    let rights = rights(&mut connect.client_by(&profile).await?, principal).await?;
+    let mut answers = Vec::new();
+    for (kind, name) in resources {
+        let question = |&operation| Question { principal, host: args.host, operation, kind, name };
+        answers.extend(args.operation.iter().map(question).map(|question| question.answer(&rights)));
+    }
+    let (texts, told): (String, Vec<Value>) = answers.into_iter().unzip();
+    match args.format {
+        Format::Json => print_json(&json!({ "answers": told })),
+        Format::Table => print_text(&texts),
+    }
+}
+
+async fn rights(client: &mut Client, principal: &str) -> Result<Rights, ClientError> {
+    let acls = match rules::fetch(client).await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {
+            return Ok(Rights { acls: Vec::new(), is_enforced: false, is_super: false });
+        }
+        acls => acls?,
+    };
+    let broker = client.brokers().keys().next().copied().unwrap_or_default();
+    let resource = |name: String, key: &str| DescribeConfigsResource {
+        resource_type: BROKER_RESOURCE,
+        resource_name: name.into(),
+        configuration_keys: Some(vec![key.into()]),
+    };
+    let resources = vec![resource(String::new(), ENFORCE), resource(broker.to_string(), SUPER_USERS)];
+    let results = client.ask_broker(broker, &DescribeConfigsRequest { resources, ..Default::default() }).await?.results;
+    for result in &results {
+        ClientError::check("reading the brokers' configuration", result.error_code, result.error_message.as_deref())?;
+    }
+    let value = |key: &str| {
+        results.iter().flat_map(|it| &it.configs).find(|it| it.name == key).and_then(|it| it.value.as_deref())
+    };
+    // Apache Kafka has no switch: a broker that lists ACLs enforces them.
+    let is_enforced = value(ENFORCE) == Some("true") || levels(client).await?.is_none();
+    let is_super = value(SUPER_USERS).is_some_and(|users| users.split(';').any(|user| user.trim() == principal));
+    Ok(Rights { acls, is_enforced, is_super })
+}

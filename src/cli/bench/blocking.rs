@@ -1,0 +1,98 @@
+//! A connection outside its runtime: one thread writes while another one reads, and both block.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::sync::Arc;
+
+use rustls::ClientConnection;
+
+use crate::cli::client::Stream;
+use crate::cli::connect::Failure;
+use crate::sync::Mutex;
+
+/// What rustls takes at once.
+const READ_BYTES: usize = 4096;
+
+/// One thread's end of the connection.
+pub(super) struct Blocking {
+    socket: TcpStream,
+    /// Never held while the socket blocks.
+    tls: Option<Arc<Mutex<ClientConnection>>>,
+    /// Encrypted bytes: for the reader those that rustls has not taken yet, for the writer those being sent.
+    encrypted: Vec<u8>,
+}
+
+impl Blocking {
+    /// Takes a stream out of its runtime.
+    pub(super) fn new(stream: Stream) -> Result<Self, Failure> {
+        let (socket, tls, encrypted) = match stream {
+            Stream::Plain(socket) => (socket, None, Vec::new()),
+            Stream::Tls(stream) => {
+                let (socket, tls) = stream.into_inner();
+                let unread = socket.buffer().to_vec();
+                (socket.into_inner(), Some(Arc::new(Mutex::new(tls))), unread)
+            }
+        };
+        let socket = socket.into_std().and_then(|socket| socket.set_nonblocking(false).map(|()| socket));
+        Ok(Self {
+            socket: socket.map_err(|source| Failure::Io { what: "setting up a connection", source })?,
+            tls,
+            encrypted,
+        })
+    }
+
+    /// Returns the end that reads. This one only writes from now on.
+    pub(super) fn reader(&mut self) -> io::Result<Self> {
+        Ok(Self {
+            socket: self.socket.try_clone()?,
+            tls: self.tls.clone(),
+            encrypted: std::mem::take(&mut self.encrypted),
+        })
+    }
+
+    pub(super) fn shutdown(&self) -> io::Result<()> {
+        self.socket.shutdown(Shutdown::Both)
+    }
+}
+
+impl Read for Blocking {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let Some(tls) = &self.tls else { return self.socket.read(into) };
+        loop {
+            let decrypted = tls.lock().reader().read(into);
+            match decrypted {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                read => return read,
+            }
+            if self.encrypted.is_empty() {
+                let mut bytes = [0; READ_BYTES];
+                match self.socket.read(&mut bytes)? {
+                    0 => return Ok(0),
+                    read => self.encrypted.extend_from_slice(&bytes[..read]),
+                }
+            }
+            let mut tls = tls.lock();
+            let taken = tls.read_tls(&mut &self.encrypted[..])?;
+            self.encrypted.drain(..taken);
+            tls.process_new_packets().map_err(io::Error::other)?;
+        }
+    }
+}
+
+impl Write for Blocking {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Some(tls) = &self.tls else { return self.socket.write(bytes) };
+        self.encrypted.clear();
+        let mut tls = tls.lock();
+        let taken = tls.writer().write(bytes)?;
+        while tls.wants_write() {
+            tls.write_tls(&mut self.encrypted)?;
+        }
+        drop(tls);
+        self.socket.write_all(&self.encrypted).map(|()| taken)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.socket.flush()
+    }
+}

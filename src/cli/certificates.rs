@@ -1,0 +1,156 @@
+//! A directory with a small authority, the certificates that it has signed, and the password and profile of `admin`.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use super::client::read_secret;
+use super::login::escaped;
+use super::user::new_password;
+use crate::security::ADMIN;
+use crate::security::authority::{Authority, Issued};
+use crate::security::tls::FILES;
+
+/// The names by which clients reach a broker on their own machine.
+pub(super) const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
+/// For how many days a certificate is valid, unless the arguments say otherwise.
+pub(super) const DAYS: u16 = 365;
+/// For how many days the authority is valid. Replacing it means a change at every client.
+pub(super) const AUTHORITY_DAYS: u16 = 7300;
+/// A certificate is valid from so many seconds ago, since other machines' clocks may be behind.
+const BACKDATED: i64 = 3600;
+/// In a broker's directory, the file with the names that its certificate is for.
+const HOSTS: &str = "hosts";
+const SECRET: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+/// The directory. Errors are for people.
+pub(super) struct Directory {
+    path: PathBuf,
+    authority: Authority,
+    authority_cert: String,
+}
+
+impl Directory {
+    /// Opens the directory, and makes the authority and the password if they are missing. It never replaces them.
+    pub(super) fn open(path: &Path) -> Result<Self, String> {
+        let path = std::path::absolute(path).map_err(about(path))?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(about(&path))?;
+        // Two commands at once would each make an authority, and mix their files.
+        let lock = fs::File::open(&path).map_err(about(&path))?;
+        lock.lock().map_err(about(&path))?;
+        let (key, cert) = (path.join("ca.key"), path.join("ca.crt"));
+        match (key.exists(), cert.exists()) {
+            (true, true) => {}
+            (false, false) => {
+                let made = Authority::create(valid(AUTHORITY_DAYS))?;
+                replace(&key, &made.key, SECRET)?;
+                replace(&cert, &made.cert, PUBLIC)?;
+            }
+            _ => {
+                return Err(format!(
+                    "{} has only one of ca.key and ca.crt: put the other back, or take a new directory",
+                    path.display()
+                ));
+            }
+        }
+        let authority = Authority::open(&fs::read_to_string(&key).map_err(about(&key))?);
+        let authority = authority.map_err(|why| format!("{}: {why}", key.display()))?;
+        let directory = Self { authority, authority_cert: fs::read_to_string(&cert).map_err(about(&cert))?, path };
+        if !directory.password_file().exists() {
+            replace(&directory.password_file(), &format!("{}\n", new_password()), SECRET)?;
+        }
+        Ok(directory)
+    }
+
+    pub(super) fn password_file(&self) -> PathBuf {
+        self.path.join("admin.password")
+    }
+
+    pub(super) fn profile(&self) -> PathBuf {
+        self.path.join("admin.properties")
+    }
+
+    pub(super) fn authority_file(&self) -> PathBuf {
+        self.path.join("ca.crt")
+    }
+
+    pub(super) fn of_broker(&self, id: i32) -> PathBuf {
+        self.path.join(format!("broker-{id}"))
+    }
+
+    /// The brokers that have got certificates here, each with its names.
+    pub(super) fn brokers(&self) -> Result<Vec<(i32, Vec<String>)>, String> {
+        let mut all = Vec::new();
+        for entry in fs::read_dir(&self.path).map_err(about(&self.path))? {
+            let name = entry.map_err(about(&self.path))?.file_name();
+            if let Some(id) = name.to_str().and_then(|name| name.strip_prefix("broker-")?.parse().ok()) {
+                let file = self.of_broker(id).join(HOSTS);
+                all.push((id, fs::read_to_string(&file).map_err(about(&file))?.lines().map(str::to_owned).collect()));
+            }
+        }
+        all.sort();
+        Ok(all)
+    }
+
+    /// Makes a broker's certificate.
+    pub(super) fn broker(&self, id: i32, hosts: &[String], days: u16) -> Result<(), String> {
+        self.store(&self.of_broker(id), &self.authority.broker(&format!("broker-{id}"), hosts, valid(days))?)?;
+        replace(&self.of_broker(id).join(HOSTS), &(hosts.join("\n") + "\n"), PUBLIC)
+    }
+
+    /// Makes a client's certificate, and returns its directory.
+    pub(super) fn client(&self, name: &str, days: u16) -> Result<PathBuf, String> {
+        let directory = self.path.join(format!("client-{name}"));
+        self.store(&directory, &self.authority.client(name, valid(days))?).map(|()| directory)
+    }
+
+    /// A broker that looks between two files finds a key that does not fit, and keeps the old pair until its next look.
+    fn store(&self, directory: &Path, issued: &Issued) -> Result<(), String> {
+        fs::create_dir_all(directory).map_err(about(directory))?;
+        let [cert, key, ca] = FILES.map(|name| directory.join(name));
+        replace(&ca, &self.authority_cert, PUBLIC)?;
+        replace(&key, &issued.key, SECRET)?;
+        replace(&cert, &issued.cert, PUBLIC)
+    }
+
+    /// Writes the profile of `admin`, in Java's keys: Kafka's own tools read it, too.
+    pub(super) fn write_profile(&self, brokers: &str) -> Result<(), String> {
+        let password = read_secret(&self.password_file())?.replace('\\', r"\\").replace('"', "\\\"");
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        let text = format!(
+            "bootstrap.servers={brokers}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\n\
+             sasl.jaas.config={module} required username=\"{ADMIN}\" password=\"{}\";\n\
+             ssl.truststore.type=PEM\nssl.truststore.location={}\n",
+            escaped(&password),
+            escaped(&self.authority_file().to_string_lossy()),
+        );
+        replace(&self.profile(), &text, SECRET)
+    }
+}
+
+fn valid(days: u16) -> Range<i64> {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed();
+    now - BACKDATED..now + i64::from(days) * 86_400
+}
+
+fn about(path: &Path) -> impl FnOnce(io::Error) -> String + use<> {
+    let name = path.display().to_string();
+    move |error| format!("{name}: {error}")
+}
+
+/// Writes a file so that a reader finds the old content or the new one, and never a part.
+fn replace(file: &Path, text: &str, mode: u32) -> Result<(), String> {
+    let new = file.with_extension(format!("{:08x}.new", rand::random::<u32>()));
+    let mut opened = fs::File::options().write(true).create_new(true).mode(mode).open(&new).map_err(about(file))?;
+    let written =
+        opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()).and_then(|()| fs::rename(&new, file));
+    if written.is_err() {
+        // The first error is the one to tell.
+        let _ = fs::remove_file(&new);
+    }
+    written.map_err(about(file))
+}

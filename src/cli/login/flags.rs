@@ -1,0 +1,186 @@
+//! The flags for TLS and SASL, and what they make of a profile.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::profile::Profile;
+use crate::cli::client::{self, Credentials, read_secret};
+use crate::cli::value::{self, normalize_path};
+use crate::config::{Mechanism, Protocol};
+use crate::security::tls::client_config;
+
+const HEADING: &str = "TLS and login";
+/// The variable with the password. clap does not read it: it would show it in the help.
+const PASSWORD: &str = "OTTLA_PASSWORD";
+const PROFILE: &str = "OTTLA_PROFILE";
+
+/// How a command gets into the cluster.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Login {
+    /// A Java or librdkafka client's properties, for what no flag says. Left out, the file that OTTLA_PROFILE names.
+    #[arg(long, value_name = "FILE", alias = "command-config", help_heading = HEADING)]
+    profile: Option<PathBuf>,
+    /// Speak TLS, and trust the authorities in this PEM file instead of the system's.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    tls_ca: Option<PathBuf>,
+    /// Speak TLS, and show this certificate (PEM).
+    #[arg(long, value_name = "FILE", alias = "tls-cert", help_heading = HEADING)]
+    cert: Option<PathBuf>,
+    /// The certificate's private key (PEM).
+    #[arg(long, value_name = "FILE", visible_alias = "key", help_heading = HEADING)]
+    tls_key: Option<PathBuf>,
+    /// Sign in as this user.
+    #[arg(long, value_name = "NAME", value_parser = value::user, help_heading = HEADING)]
+    user: Option<String>,
+    /// A file with the user's password. Left out, the password is in OTTLA_PASSWORD, or in the profile.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    password_file: Option<PathBuf>,
+    /// Sign in with the token in this file, which is read again for each login.
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    token_file: Option<PathBuf>,
+    /// SCRAM-SHA-256 (the default), SCRAM-SHA-512, PLAIN or OAUTHBEARER.
+    #[arg(long, value_parser = value::word(Mechanism::WORDS), help_heading = HEADING)]
+    mechanism: Option<Mechanism>,
+    /// PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Left out, it follows from the other flags and the profile.
+    #[arg(long, value_name = "PROTOCOL", value_parser = value::word(Protocol::WORDS), help_heading = HEADING)]
+    security_protocol: Option<Protocol>,
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
+}
+
+impl Login {
+    /// Reads the profile; without one, it says nothing.
+    pub(in crate::cli) fn profile(&self) -> Result<Profile, String> {
+        let home = variable("HOME").map(PathBuf::from);
+        let named = || variable(PROFILE).map(|path| normalize_path(Path::new(&path), home.as_deref()));
+        self.profile.clone().or_else(named).map_or_else(|| Ok(Profile::default()), |file| Profile::read(&file))
+    }
+
+    /// Returns `--user` as the user that a command asks about. It stays the login only if a password comes with it.
+    pub(in crate::cli) fn take_subject(&mut self, profile: &Profile) -> Option<String> {
+        let has_password = self.password_file.is_some() || (variable(PASSWORD).is_some() && profile.user.is_none());
+        if has_password { self.user.clone() } else { self.user.take() }
+    }
+
+    /// Reads the files. `scheme` is the protocol that stands before the brokers' addresses.
+    pub(in crate::cli) fn credentials(
+        &self,
+        profile: &Profile,
+        scheme: Option<Protocol>,
+    ) -> Result<Credentials, String> {
+        let (has_tls, has_sasl) = self.layers(profile, scheme);
+        let tls = has_tls.then(|| self.tls(profile)).transpose()?;
+        let login = has_sasl.then(|| self.sasl(profile, variable(PASSWORD))).transpose()?;
+        let is_meant = self.security_protocol.or(scheme).or(profile.protocol) == Some(Protocol::SaslPlaintext);
+        match login.as_ref().map(|login| login.mechanism) {
+            Some(open @ (Mechanism::Plain | Mechanism::OauthBearer)) if !has_tls && !is_meant => Err(format!(
+                "{} would send its secret unencrypted: give --tls-ca FILE, or --security-protocol SASL_SSL, or \
+                 SASL_PLAINTEXT if that is meant",
+                open.name()
+            )),
+            _ => Ok(Credentials { tls, login }),
+        }
+    }
+
+    /// Whether there is TLS, and whether there is a login. Only `--security-protocol` takes either away.
+    fn layers(&self, profile: &Profile, scheme: Option<Protocol>) -> (bool, bool) {
+        let of = |protocol: Protocol| (protocol.has_tls(), protocol.has_sasl());
+        let any = |paths: [&Option<PathBuf>; 3]| paths.iter().any(|path| path.is_some());
+        let is_unusable = profile.unusable_ca.is_some() || profile.unusable_cert.is_some();
+        let implied = (
+            any([&profile.ca, &profile.cert, &profile.key]) || is_unusable,
+            profile.user.is_some() || profile.mechanism.is_some(),
+        );
+        let (has_tls, has_sasl) = profile.protocol.map_or(implied, of);
+        let (scheme_has_tls, scheme_has_sasl) = scheme.map(of).unwrap_or_default();
+        let signs_in =
+            self.user.is_some() || self.mechanism.is_some() || any([&self.password_file, &self.token_file, &None]);
+        let speaks_tls = any([&self.tls_ca, &self.cert, &self.tls_key]);
+        let all = (has_tls || scheme_has_tls || speaks_tls, has_sasl || scheme_has_sasl || signs_in);
+        self.security_protocol.map_or(all, of)
+    }
+
+    fn tls(&self, profile: &Profile) -> Result<Arc<rustls::ClientConfig>, String> {
+        let unusable_ca = profile.unusable_ca.as_ref().filter(|_| self.tls_ca.is_none());
+        if let Some(why) = unusable_ca.or(profile.unusable_cert.as_ref().filter(|_| self.cert.is_none())) {
+            return Err(why.clone());
+        }
+        let own = match (&self.cert, &self.tls_key) {
+            (Some(cert), Some(key)) => Some((cert.as_path(), key.as_path())),
+            (Some(_), None) => return Err("--cert needs its private key: --tls-key FILE".to_owned()),
+            (None, key) => match (profile.cert.as_deref(), key.as_deref().or(profile.key.as_deref())) {
+                (None, Some(_)) => return Err("a private key needs its certificate: --cert FILE".to_owned()),
+                (cert, key) => cert.zip(key),
+            },
+        };
+        client_config(self.tls_ca.as_deref().or(profile.ca.as_deref()), own)
+    }
+
+    fn sasl(&self, profile: &Profile, from_environment: Option<String>) -> Result<client::Login, String> {
+        let of_profile = profile.mechanism.filter(|it| *it != Mechanism::OauthBearer || self.user.is_none());
+        let by_token = self.token_file.as_ref().map(|_| Mechanism::OauthBearer);
+        let mechanism = self.mechanism.or(by_token).or(of_profile).unwrap_or(Mechanism::ScramSha256);
+        if mechanism == Mechanism::OauthBearer {
+            let file = self.token_file.as_ref().or(profile.token_file.as_ref());
+            let file = file.ok_or("OAUTHBEARER needs --token-file FILE: this program fetches no tokens")?;
+            let (secret, token_file) = (read_secret(file)?, Some(file.clone()));
+            return Ok(client::Login { mechanism, user: String::new(), secret, token_file });
+        }
+        let user = self
+            .user
+            .clone()
+            .or_else(|| profile.user.clone())
+            .ok_or("a login needs --user NAME, or --token-file FILE")?;
+        let of_profile = profile.password.clone().filter(|_| profile.user.as_ref().is_none_or(|own| *own == user));
+        let secret = self.password_file.as_deref().map(read_secret).transpose()?.or(from_environment).or(of_profile);
+        let secret = secret.ok_or_else(|| {
+            format!(
+                "signing in as {user} needs a password: give --password-file FILE, or set {PASSWORD}. The user whom ACLs \
+                 and quotas are about is named with --principal"
+            )
+        })?;
+        Ok(client::Login { mechanism, user, secret, token_file: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_admin() -> Profile {
+        let (user, password) = (Some("admin".to_owned()), Some("hunter2".to_owned()));
+        Profile { protocol: Some(Protocol::SaslPlaintext), user, password, ..Profile::default() }
+    }
+
+    #[test]
+    fn flags_add_to_a_profile_and_only_the_protocol_takes_away() {
+        let with_ca = Login { tls_ca: Some("ca".into()), ..Login::default() };
+        assert_eq!(Login::default().layers(&Profile::default(), None), (false, false));
+        assert_eq!(Login::default().layers(&of_admin(), Some(Protocol::Ssl)), (true, true));
+        assert_eq!(with_ca.layers(&of_admin(), None), (true, true));
+        assert_eq!(
+            Login { security_protocol: Some(Protocol::Ssl), ..with_ca }.layers(&of_admin(), None),
+            (true, false)
+        );
+    }
+
+    #[test]
+    fn the_password_of_a_profile_is_its_users_alone_and_is_never_shown() {
+        let ann = Login { user: Some("ann".to_owned()), ..Login::default() };
+        assert!(ann.sasl(&of_admin(), None).is_err_and(|why| why.contains("--password-file")));
+        assert_eq!(ann.sasl(&of_admin(), Some("own".to_owned())).unwrap().secret, "own");
+        let login = Login::default().sasl(&of_admin(), None).unwrap();
+        assert_eq!((login.mechanism, &*login.secret), (Mechanism::ScramSha256, "hunter2"));
+        assert!(!format!("{:?}", Credentials { tls: None, login: Some(login) }).contains("hunter2"));
+    }
+
+    #[test]
+    fn a_password_goes_unencrypted_only_if_the_protocol_says_so() {
+        let plain = Login { mechanism: Some(Mechanism::Plain), ..Login::default() };
+        assert!(plain.credentials(&of_admin(), None).is_ok());
+        let error = plain.credentials(&Profile { protocol: None, ..of_admin() }, None).unwrap_err();
+        assert!(error.starts_with("PLAIN would send its secret unencrypted"), "{error}");
+    }
+}

@@ -1,0 +1,231 @@
+//! `ottla quota ...`: how much clients may ask of each broker.
+
+use clap::{ArgGroup, Subcommand};
+use serde_json::{Value, json};
+
+use super::client::{Client, ClientError};
+use super::connect::{self, Connect, Failure, Format, print_json, print_table};
+use super::exit::Exit;
+use super::value;
+use crate::config::lenient;
+use crate::machine::access::{EntityType, Quota, Rate};
+use crate::protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
+use crate::protocol::messages::describe_client_quotas::{EntityData, EntryData};
+use crate::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+
+/// The largest rate of bytes: beyond it, the protocol's floating-point numbers are not exact.
+const BYTES_MAX: u64 = 1 << 53;
+
+/// Limit what users, client ids and addresses may ask of each broker.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such quota.")]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Set quotas; those that are not named stay. Each counts on each broker by itself.
+    #[command(after_help = "Examples:\n  ottla quota set --principal ann --producer-byte-rate 10_000_000\n  \
+ottla quota set --default-user --consumer-byte-rate 50_000_000 --request-percentage 50\n  \
+ottla quota set --default-ip --connection-creation-rate 100")]
+    Set {
+        #[command(flatten)]
+        clients: Clients,
+        #[command(flatten)]
+        rates: Rates,
+        /// Only say whether it would work.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Delete the quotas that are set for exactly these clients.
+    #[command(after_help = "Examples:\n  ottla quota delete --principal ann\n  \
+ottla quota delete --default-user --only request_percentage")]
+    Delete {
+        #[command(flatten)]
+        clients: Clients,
+        /// Only this quota, by the name that `ottla quota list` shows; may be repeated.
+        #[arg(long, value_name = "QUOTA", value_parser = quota)]
+        only: Vec<Quota>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// List quotas: all, or those that name these clients.
+    #[command(after_help = "Examples:\n  ottla quota list\n  ottla quota list --principal ann --format json")]
+    List {
+        #[command(flatten)]
+        clients: Clients,
+        /// How the result is printed.
+        #[arg(long, value_enum, default_value_t)]
+        format: Format,
+        #[command(flatten)]
+        connect: Connect,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("address").args(["ip", "default_ip"])
+    .conflicts_with_all(["principal", "default_user", "client_id", "default_client_id"])))]
+struct Clients {
+    /// The user whose quotas they are. --user is the one who signs in.
+    #[arg(long, value_name = "USER", value_parser = value::user, conflicts_with = "default_user")]
+    principal: Option<String>,
+    /// Each user without a quota of their own.
+    #[arg(long)]
+    default_user: bool,
+    /// The clients with this client id; with a user, those of that user.
+    #[arg(long, value_name = "ID", value_parser = value::group, conflicts_with = "default_client_id")]
+    client_id: Option<String>,
+    /// Each client id without a quota of its own.
+    #[arg(long)]
+    default_client_id: bool,
+    /// The clients at this address.
+    #[arg(long, value_name = "ADDRESS", value_parser = value::ip)]
+    ip: Option<std::net::IpAddr>,
+    /// Each address without a quota of its own.
+    #[arg(long)]
+    default_ip: bool,
+}
+
+impl Clients {
+    fn parts(&self) -> Vec<EntityData> {
+        let all = [
+            (EntityType::User, self.principal.clone(), self.default_user),
+            (EntityType::ClientId, self.client_id.clone(), self.default_client_id),
+            (EntityType::Ip, self.ip.map(|address| address.to_string()), self.default_ip),
+        ];
+        let named = all.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
+        named
+            .map(|(kind, name, _)| EntityData { entity_type: kind.name().into(), entity_name: name.map(Into::into) })
+            .collect()
+    }
+
+    fn entity(&self) -> Result<Vec<EntityData>, Failure> {
+        let missing = "name the clients: --principal, --client-id or --ip, or one of the --default flags";
+        Some(self.parts()).filter(|parts| !parts.is_empty()).ok_or_else(|| Failure::Usage(missing.to_owned()))
+    }
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct Rates {
+    /// Bytes that may be written each second.
+    #[arg(long, value_name = "BYTES", value_parser = value::number(1, BYTES_MAX))]
+    producer_byte_rate: Option<u64>,
+    /// Bytes that may be read each second.
+    #[arg(long, value_name = "BYTES", value_parser = value::number(1, BYTES_MAX))]
+    consumer_byte_rate: Option<u64>,
+    /// Time that requests may take; 100 is one core.
+    #[arg(long, value_name = "PERCENT", value_parser = rate)]
+    request_percentage: Option<f64>,
+    /// Partitions that may be created or deleted each second.
+    #[arg(long, value_name = "PARTITIONS", value_parser = rate)]
+    controller_mutation_rate: Option<f64>,
+    /// Connections that an address may open each second.
+    #[arg(long, value_name = "CONNECTIONS", value_parser = value::number(1, i32::MAX))]
+    connection_creation_rate: Option<i32>,
+}
+
+impl Rates {
+    fn changes(&self) -> Vec<OpData> {
+        let all = [
+            (Quota::ProducedBytes, self.producer_byte_rate.map(|bytes| bytes as f64)),
+            (Quota::FetchedBytes, self.consumer_byte_rate.map(|bytes| bytes as f64)),
+            (Quota::RequestTime, self.request_percentage),
+            (Quota::Mutations, self.controller_mutation_rate),
+            (Quota::Connections, self.connection_creation_rate.map(f64::from)),
+        ];
+        let change = |(quota, rate): (Quota, Option<f64>)| {
+            Some(OpData { key: quota.name().into(), value: rate?, remove: false })
+        };
+        all.into_iter().filter_map(change).collect()
+    }
+}
+
+fn rate(text: &str) -> Result<f64, String> {
+    let rate = lenient::unquoted(text).parse().ok().and_then(Rate::new);
+    rate.map(Rate::get).ok_or_else(|| "a number above 0 is wanted, without a unit".to_owned())
+}
+
+fn quota(text: &str) -> Result<Quota, String> {
+    value::find_word(Quota::ALL.iter().map(|quota| (quota.name(), *quota)), text)
+}
+
+/// Runs `ottla quota ...`.
+pub fn run(args: &Args) -> Exit {
+    connect::run(async {
+        match &args.command {
+            Command::Set { clients, rates, dry_run, connect } => {
+                let entry = AlterClientQuotasEntry { entity: clients.entity()?, ops: rates.changes() };
+                Ok(alter(&mut connect.client().await?, entry, *dry_run, "setting quotas").await?)
+            }
+            Command::Delete { clients, only, connect } => delete(clients.entity()?, only, connect).await,
+            Command::List { clients, format, connect } => list(&clients.parts(), *format, connect).await,
+        }
+    })
+}
+
+async fn delete(entity: Vec<EntityData>, only: &[Quota], connect: &Connect) -> Result<(), Failure> {
+    let mut client = connect.client().await?;
+    let found = describe(&mut client, &entity).await?;
+    let set = found.into_iter().filter(|entry| entry.entity.len() == entity.len()).flat_map(|entry| entry.values);
+    let named = set.filter(|set| only.is_empty() || only.iter().any(|quota| set.key == quota.name()));
+    let ops: Vec<OpData> = named.map(|set| OpData { key: set.key, value: 0.0, remove: true }).collect();
+    if ops.is_empty() {
+        return Err(Failure::NotFound("no such quota is set for exactly these clients".to_owned()));
+    }
+    Ok(alter(&mut client, AlterClientQuotasEntry { entity, ops }, false, "deleting quotas").await?)
+}
+
+async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result<(), Failure> {
+    let found = describe(&mut connect.client().await?, parts).await?;
+    if format == Format::Json {
+        let entry = |entry: &EntryData| {
+            let entity =
+                entry.entity.iter().map(|part| (part.entity_type.to_string(), json!(part.entity_name.as_deref())));
+            let rates = entry.values.iter().map(|set| (set.key.to_string(), json!(set.value)));
+            json!({"entity": Value::Object(entity.collect()), "rates": Value::Object(rates.collect())})
+        };
+        return print_json(&json!({ "quotas": found.iter().map(entry).collect::<Vec<_>>() }));
+    }
+    let mut rows = Vec::new();
+    for entry in &found {
+        let cell = |kind: EntityType| match entry.entity.iter().find(|part| part.entity_type == kind.name()) {
+            Some(part) => part.entity_name.as_deref().map_or_else(|| "(default)".to_owned(), value::shown),
+            None => "-".to_owned(),
+        };
+        rows.extend(entry.values.iter().map(|set| {
+            [
+                cell(EntityType::User),
+                cell(EntityType::ClientId),
+                cell(EntityType::Ip),
+                set.key.to_string(),
+                set.value.to_string(),
+            ]
+        }));
+    }
+    rows.sort();
+    print_table(["USER", "CLIENT-ID", "IP", "QUOTA", "RATE"], &rows)
+}
+
+/// Returns the quotas whose entities have all these parts.
+async fn describe(client: &mut Client, parts: &[EntityData]) -> Result<Vec<EntryData>, ClientError> {
+    let response = client.ask(&DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
+    ClientError::check("listing quotas", response.error_code, response.error_message.as_deref())?;
+    let all = response.entries.into_iter().flatten();
+    Ok(all.filter(|entry| parts.iter().all(|part| entry.entity.contains(part))).collect())
+}
+
+async fn alter(
+    client: &mut Client,
+    entry: AlterClientQuotasEntry,
+    validate_only: bool,
+    what: &str,
+) -> Result<(), ClientError> {
+    let results =
+        client.ask_controller(&AlterClientQuotasRequest { entries: vec![entry], validate_only }).await?.entries;
+    results.iter().try_for_each(|result| ClientError::check(what, result.error_code, result.error_message.as_deref()))
+}

@@ -1,0 +1,162 @@
+//! `ottla user ...`: users and their passwords.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use serde_json::json;
+
+use super::client::{Client, ClientError, read_secret, secret};
+use super::connect::{self, Connect, Failure, Format, print_json, print_table, print_text};
+use super::exit::Exit;
+use super::value;
+use crate::machine::access::{Credential, ScramHash};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use crate::protocol::messages::describe_user_scram_credentials::{DescribeUserScramCredentialsResult, UserName};
+use crate::protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use crate::security::scram;
+
+/// Create, list and delete users who sign in with a password.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such user.")]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Create a user, or change a password: for SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN.
+    #[command(after_help = "Examples:\n  ottla user set ann --new-password-file ann.password\n  \
+ottla user set ann > ann.password\n  pass show kafka/ann | ottla user set ann --new-password-file -")]
+    Set {
+        /// The user.
+        #[arg(value_parser = value::user)]
+        name: String,
+        /// A file with the password; - is standard input. Left out, a password is made up and printed, this once.
+        #[arg(long, value_name = "FILE")]
+        new_password_file: Option<PathBuf>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Delete a user's password. The user's ACLs, quotas and open connections stay.
+    #[command(after_help = "Example:\n  ottla user delete ann && ottla acl delete --principal ann")]
+    Delete {
+        /// The user.
+        #[arg(value_parser = value::user)]
+        name: String,
+        /// It is fine if the user is not there.
+        #[arg(long)]
+        if_exists: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// List users. The admin of the brokers' configuration is not among them.
+    #[command(after_help = "Examples:\n  ottla user list\n  ottla user list --format json")]
+    List {
+        /// How the result is printed.
+        #[arg(long, value_enum, default_value_t)]
+        format: Format,
+        #[command(flatten)]
+        connect: Connect,
+    },
+}
+
+/// Runs `ottla user ...`.
+pub fn run(args: &Args) -> Exit {
+    connect::run(async {
+        match &args.command {
+            Command::Set { name, new_password_file, connect } => set(name, new_password_file.as_deref(), connect).await,
+            Command::Delete { name, if_exists, connect } => delete(name, *if_exists, connect).await,
+            Command::List { format, connect } => list(*format, connect).await,
+        }
+    })
+}
+
+/// A password that cannot be guessed, and that needs no quotes in any file.
+pub(super) fn new_password() -> String {
+    scram::nonce().replace('+', "p").replace('/', "s")
+}
+
+fn read_password(file: &Path) -> Result<String, Failure> {
+    if file != Path::new("-") {
+        return read_secret(file).map_err(Failure::Usage);
+    }
+    let mut bytes = Vec::new();
+    std::io::stdin().read_to_end(&mut bytes).map_err(|source| Failure::Io { what: "standard input", source })?;
+    secret(&bytes).map_err(|why| Failure::Usage(format!("standard input {why}")))
+}
+
+async fn set(name: &str, file: Option<&Path>, connect: &Connect) -> Result<(), Failure> {
+    let password = file.map(read_password).transpose()?.unwrap_or_else(new_password);
+    let mut client = connect.client().await?;
+    // A request may name a user only once.
+    for (done, hash) in ScramHash::ALL.iter().enumerate() {
+        let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
+        let upsertion = ScramCredentialUpsertion {
+            name: name.into(),
+            mechanism: hash.code(),
+            iterations: rounds.cast_signed(),
+            salted_password: scram::salted_password(*hash, &password, &salt, rounds).into(),
+            salt: salt.into(),
+        };
+        let request = AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() };
+        if let Err(error) = alter(&mut client, &request, &format!("setting the password of user {name}")).await {
+            if done > 0 {
+                eprintln!("ottla: the old password may still count for {hash}: run the command again");
+            }
+            return Err(error.into());
+        }
+    }
+    if file.is_some() { Ok(()) } else { print_text(&format!("{password}\n")) }
+}
+
+async fn delete(name: &str, if_exists: bool, connect: &Connect) -> Result<(), Failure> {
+    let mut client = connect.client().await?;
+    let found = describe(&mut client, Some(name)).await?;
+    if found.is_empty() && !if_exists {
+        return Err(Failure::NotFound(format!("there is no user {name}")));
+    }
+    for credential in found.iter().flat_map(|user| &user.credential_infos) {
+        let deletion = ScramCredentialDeletion { name: name.into(), mechanism: credential.mechanism };
+        let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], upsertions: Vec::new() };
+        alter(&mut client, &request, &format!("deleting user {name}")).await?;
+    }
+    Ok(())
+}
+
+async fn list(format: Format, connect: &Connect) -> Result<(), Failure> {
+    let mut users = describe(&mut connect.client().await?, None).await?;
+    users.sort_by(|a, b| a.user.cmp(&b.user));
+    let mechanisms = |user: &DescribeUserScramCredentialsResult| -> Vec<&str> {
+        user.credential_infos.iter().filter_map(|it| ScramHash::from_code(it.mechanism)).map(ScramHash::name).collect()
+    };
+    if format == Format::Json {
+        let users: Vec<_> = users.iter().map(|it| json!({"user": &*it.user, "mechanisms": mechanisms(it)})).collect();
+        return print_json(&json!({ "users": users }));
+    }
+    let rows: Vec<_> = users.iter().map(|it| [value::shown(&it.user), mechanisms(it).join(",")]).collect();
+    print_table(["USER", "MECHANISMS"], &rows)
+}
+
+async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest, what: &str) -> Result<(), ClientError> {
+    // Not the controller: the open connection outlasts a change of its own user's password.
+    let results = client.ask(request).await?.results;
+    results.iter().try_for_each(|result| ClientError::check(what, result.error_code, result.error_message.as_deref()))
+}
+
+/// Returns the user of this name if there is one, or all users.
+async fn describe(
+    client: &mut Client,
+    name: Option<&str>,
+) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {
+    let request = DescribeUserScramCredentialsRequest { users: name.map(|name| vec![UserName { name: name.into() }]) };
+    let mut response = client.ask(&request).await?;
+    ClientError::check("listing users", response.error_code, response.error_message.as_deref())?;
+    response.results.retain(|result| result.error_code != ErrorCode::RESOURCE_NOT_FOUND);
+    for result in &response.results {
+        ClientError::check("listing users", result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(response.results)
+}
