@@ -38,13 +38,35 @@ const NAMES: &[&str] = &[
     "member_id",
     "log_dir",
     "transactional_id",
+    "user",
+    "entity_type",
 ];
 /// Lists whose elements are one line each.
-const IN_ONE_LINE: &[&str] =
-    &["api_keys", "supported_features", "finalized_features", "configs", "synonyms", "brokers", "node_endpoints"];
+const IN_ONE_LINE: &[&str] = &[
+    "api_keys",
+    "supported_features",
+    "finalized_features",
+    "configs",
+    "synonyms",
+    "brokers",
+    "node_endpoints",
+    "acls",
+    "entity",
+    "values",
+    "credential_infos",
+];
 /// The lists that Kafka returns in a random order (by the hash of random ids, for one), by message and name.
 const SHUFFLED: &[(&str, &str)] =
     &[("DeleteTopicsResponse", "responses"), ("JoinGroupResponse", "members"), ("DescribeGroupsResponse", "members")];
+/// The messages whose lists of that name have no order, and no names that tell their elements apart. They are sorted.
+const SORTED: &[(&str, &[&str])] = &[
+    ("DescribeAclsResponse", &["resources", "acls"]),
+    ("DeleteAclsResponse", &["matching_acls"]),
+    ("DescribeClientQuotasResponse", &["entries", "entity", "values"]),
+    ("AlterClientQuotasResponse", &["entries", "entity"]),
+    ("DescribeUserScramCredentialsResponse", &["credential_infos"]),
+    ("SaslHandshakeResponse", &["mechanisms"]),
+];
 /// The source of a config with its default value.
 const DEFAULT_SOURCE: &str = "5";
 /// What the records of a test unpack to at most.
@@ -53,7 +75,10 @@ const UNPACKED_MAX_BYTES: usize = 16 << 20;
 /// Returns the mapped fields of a response of `version`. Without `with_defaults`, a created topic's default configs are
 /// left out.
 pub fn fields<R: Response + 'static>(response: &R, version: i16, mapping: &mut Mapping, with_defaults: bool) -> Fields {
-    let value = parse(&format!("{response:?}"));
+    let mut value = parse(&format!("{response:?}"));
+    if let Some((_, lists)) = SORTED.iter().find(|(message, _)| *message == R::NAME) {
+        sort(&mut value, lists);
+    }
     learn(&value, mapping);
     let mut flat = Flat { version, message: R::NAME, mapping, with_defaults, fields: Fields::new() };
     flat.value("", "", &value);
@@ -61,6 +86,18 @@ pub fn fields<R: Response + 'static>(response: &R, version: i16, mapping: &mut M
         flat.records(fetch);
     }
     flat.fields
+}
+
+/// Sorts the lists of these names, the inner ones first.
+fn sort(value: &mut Value, lists: &[&str]) {
+    let Value::Struct(fields) = value else { return };
+    for (name, field) in fields {
+        let Value::List(values) = field else { continue };
+        values.iter_mut().for_each(|value| sort(value, lists));
+        if lists.contains(&name.as_str()) {
+            values.sort_by_cached_key(|value| format!("{value:?}"));
+        }
+    }
 }
 
 /// Learns topic ids from an answer that has topic names, too.

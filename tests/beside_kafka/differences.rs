@@ -28,7 +28,7 @@ const fn differs(reason: &'static str, place: &'static str, kafka: &'static str,
     Difference { reason, place, kafka, ottla }
 }
 
-/// Every intended difference.
+/// Every intended difference of an open broker.
 pub const DIFFERENCES: &[Difference] = &[
     // Groups.
     differs("soon-again", "consumer_groups/* | heartbeat_interval_ms", "5000", "50*"),
@@ -149,13 +149,66 @@ pub const DIFFERENCES: &[Difference] = &[
     differs("short-headers", "api_versions/*: a version from the future, its header cut short | *", "closed", "0*"),
 ];
 
+/// Every intended difference of a secured broker.
+pub const WHEN_SECURED: &[Difference] = &[
+    // Signing in.
+    differs("repeated-nonce", "secured_sasl/*: the nonce repeated* | *", "*", "*"),
+    differs("sasl-leniency", "secured_sasl/*: a client that could bind | *", "*", "*"),
+    differs("sasl-leniency", "secured_sasl/before the handshake: ApiVersions again | *", "closed", "open"),
+    differs("sasl-leniency", "secured_sasl/signing in again: by another mechanism | *", "*", "*"),
+    differs("sasl-leniency", "secured_sasl/signing in again: by a mechanism that is not offered | *", "*", "*"),
+    differs("sasl-interrupted", "secured_sasl/behind the handshake: Metadata | *", "*", "absent"),
+    differs("sasl-interrupted", "secured_sasl/behind the handshake: Metadata | (connection)", "absent", "closed"),
+    differs("sasl-interrupted", "secured_sasl/*: with a request in between | *", "*", "absent"),
+    differs("sasl-interrupted", "secured_sasl/*: with a request in between | (connection)", "absent", "closed"),
+    differs("token-checks", "secured_tokens/*: without the time of issue | *", "*", "*"),
+    differs("token-checks", "secured_tokens/*: in another's name | auth_bytes", "b\"\"", "*invalid_token*"),
+    differs("token-checks", "secured_tokens/*: in another's name | error_*", "*", "*"),
+    // ACLs, users and quotas.
+    differs("acl-hosts", "secured_acls/*: the host \"localhost\" | *error_code", "NONE", "INVALID_REQUEST"),
+    differs("control-characters", "*: a name with a control character | *error_code", "NONE", "*"),
+    differs("control-characters", "*: a name with a control character | *error_message", "null", "\"*"),
+    differs("acl-codes", "secured_acls/*: * 0 | (connection)", "closed", "absent"),
+    differs("acl-codes", "secured_acls/*: * 0 | *error_code", "absent", "INVALID_REQUEST"),
+    differs("acl-codes", "secured_acls/*: * 0 | *error_message", "absent", "\"*"),
+    differs("acl-codes", "secured_acls/*: * 0 | throttle_time_ms", "absent", "0"),
+    differs("acl-codes", "secured_acls/*: * 0 | *", "absent", "none"),
+    differs(
+        "acl-codes",
+        "secured_acls/ACLs that are created: * 1 | *error_code",
+        "UNKNOWN_SERVER_ERROR",
+        "INVALID_REQUEST",
+    ),
+    differs("acl-codes", "secured_acls/ACLs that are created: * 1 | *error_message", "null", "\"*"),
+    differs("acl-codes", "secured_acls/filters that cannot be: * 99 | error_code", "NONE", "INVALID_REQUEST"),
+    differs(
+        "rights-first",
+        "*: theirs, twice or invalid | topics[theirs-twice].error_code",
+        "INVALID_REQUEST",
+        "TOPIC_AUTH*",
+    ),
+    // As in an open broker.
+    differs("first-epoch", "secured_cluster/DescribeQuorum: *leader_epoch", "first+0", "first-1"),
+    differs("elr", "*/CreateTopics: DescribeConfigs besides | *[min.insync.replicas]", "*", "absent"),
+    differs("order", "*.order", "*", "*"),
+    differs("request-dumps", "*error_message", "\"Request (its dump)*", "\"Cluster authorization failed.\""),
+    differs("wording", "secured_sasl/listeners: *error_message", "\"*", "\"*"),
+    differs("wording", "secured_data/*error_message", "\"*", "\"*"),
+    differs("wording", "secured_groups/*error_message", "\"*", "\"*"),
+    differs("wording", "secured_topics/*error_message", "*", "\"*"),
+    differs("wording", "secured_cluster/*error_message", "*", "\"*"),
+    differs("wording", "secured_acls/*error_message", "*", "\"*"),
+    differs("wording", "secured_quotas/*error_message", "*", "\"*"),
+];
+
 /// What the comparison found.
 #[derive(Default)]
 pub struct Findings {
+    listed: &'static [Difference],
     /// Differences that no entry explains.
-    pub unexplained: Vec<String>,
+    unexplained: Vec<String>,
     /// The entries that explain something.
-    pub used: BTreeSet<Difference>,
+    used: BTreeSet<Difference>,
     cases: BTreeSet<String>,
     answers: usize,
     equal: usize,
@@ -164,6 +217,20 @@ pub struct Findings {
 }
 
 impl Findings {
+    /// Begins a comparison in which these differences are intended.
+    pub fn new(listed: &'static [Difference]) -> Self {
+        Self { listed, ..Self::default() }
+    }
+
+    /// Asserts that every difference is listed and, if all cases have run, that every listed one was found.
+    pub fn assert_explained(&self, has_run_all: bool) {
+        println!("{self}");
+        let told = self.unexplained.join("\n");
+        assert!(self.unexplained.is_empty(), "{} differences without a reason:\n{told}", self.unexplained.len());
+        let unused: Vec<_> = self.listed.iter().filter(|listed| has_run_all && !self.used.contains(*listed)).collect();
+        assert!(unused.is_empty(), "listed, but there is no such difference: {unused:#?}");
+    }
+
     /// Compares the answers to one group of cases.
     pub fn compare(&mut self, group: &str, kafka: &Recording, ottla: &Recording) {
         let heads = |recording: &Recording| -> Vec<(String, i16, Vec<i16>)> {
@@ -206,7 +273,7 @@ impl Findings {
             let explains = |listed: &&Difference| {
                 matches(listed.place, &place) && matches(listed.kafka, &kafka) && matches(listed.ottla, &ottla)
             };
-            match DIFFERENCES.iter().find(explains) {
+            match self.listed.iter().find(explains) {
                 Some(listed) => {
                     *self.by_reason.entry(listed.reason).or_default() += 1;
                     self.used.insert(*listed);

@@ -14,6 +14,13 @@
 //!   OTTLA_RECORD=127.0.0.1:19492 cargo test --test beside_kafka; benches/kafka down --port 19492
 //! ```
 //!
+//! The cases in `cases/secured/` go to a broker with users, ACLs and a listener of each kind ([`site`]).
+//! To record them:
+//!
+//! ```text
+//! OTTLA_RECORD_SECURED=19492 cargo test --test beside_kafka a_secured_broker
+//! ```
+//!
 //! `OTTLA_CASES=<group>` runs (and records) one group of cases only.
 
 #![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
@@ -25,9 +32,11 @@ mod cases;
 mod debug;
 mod differences;
 mod ids;
+mod link;
 mod mapping;
 mod recording;
 mod run;
+mod site;
 #[path = "../support/mod.rs"]
 mod support;
 
@@ -35,13 +44,17 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use ottla::protocol::api::ApiKey;
+use ottla::server::checks::checks;
 
-use differences::{DIFFERENCES, Findings};
-use recording::Recording;
+use differences::{DIFFERENCES, Findings, WHEN_SECURED};
+use recording::{Recording, Step};
+use site::Site;
 use support::server::Server;
 
 /// Names the address of the Kafka whose answers are to be recorded.
 const RECORD: &str = "OTTLA_RECORD";
+/// Names the first port of a secured Kafka, which the test starts, records and stops.
+const RECORD_SECURED: &str = "OTTLA_RECORD_SECURED";
 
 fn recorded(group: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("tests/beside_kafka/recorded/{group}.txt"))
@@ -65,17 +78,51 @@ fn every_answer_is_kafkas_but_for_the_differences_listed() {
     if let Some(only) = cases::only() {
         assert!(cases::groups().any(|group| group == only), "no group of cases is called {only}");
     }
-    let mut findings = Findings::default();
+    let mut findings = Findings::new(DIFFERENCES);
     let peer = run::Peer::new(server.address(), run::Kind::Ottla);
     cases::run_all(peer, |group, ottla| findings.compare(group, &read_recorded(group), &ottla));
-    println!("{findings}");
-    let told = findings.unexplained.join("\n");
-    assert!(findings.unexplained.is_empty(), "{} differences without a reason:\n{told}", findings.unexplained.len());
-    let unused: Vec<_> = DIFFERENCES.iter().filter(|listed| !findings.used.contains(*listed)).collect();
-    if cases::only().is_some() {
-        return;
+    findings.assert_explained(cases::only().is_none());
+}
+
+#[test]
+fn a_secured_broker_allows_refuses_and_hides_what_kafka_does() {
+    if let Ok(port) = std::env::var(RECORD_SECURED) {
+        let kafka = Site::kafka(port.parse().expect("a port"));
+        for (group, recording) in cases::secured::run_all(&kafka) {
+            std::fs::write(recorded(group), recording.to_string()).unwrap();
+        }
     }
-    assert!(unused.is_empty(), "listed, but there is no such difference: {unused:#?}");
+    let answers = cases::secured::run_all(&Site::ottla());
+    let mut findings = Findings::new(WHEN_SECURED);
+    answers.iter().for_each(|(group, ottla)| findings.compare(group, &read_recorded(group), ottla));
+    findings.assert_explained(cases::only().is_none());
+    if cases::only().is_none() {
+        assert_a_stranger_gets_nothing(&answers.iter().flat_map(|(_, ottla)| &ottla.steps).collect::<Vec<_>>());
+    }
+}
+
+/// Asserts that each version of each API with checks was sent by a client without rights, and gave it nothing.
+fn assert_a_stranger_gets_nothing(steps: &[&Step]) {
+    for api in ApiKey::ALL.iter().filter(|api| !checks(**api).is_empty()) {
+        // These answer a stranger, but leave out what it may not see.
+        let emptied = match api {
+            ApiKey::ListGroups => Some(("groups", "none")),
+            ApiKey::ListTransactions => Some(("transaction_states", "none")),
+            ApiKey::DescribeLogDirs => Some(("results", "none")),
+            ApiKey::DescribeCluster => Some(("cluster_authorized_operations", "0")),
+            _ => None,
+        };
+        let is_nothing = |(path, value): (&String, &String)| match emptied {
+            Some(emptied) => emptied == (path.as_str(), value.as_str()),
+            None => value.ends_with("_AUTHORIZATION_FAILED"),
+        };
+        let name = format!("{api}: {}", cases::secured::NO_RIGHTS);
+        for version in api.spec().versions.clone() {
+            let answer = steps.iter().find(|step| step.name == name).and_then(|step| step.answers.get(&version));
+            let answer = answer.unwrap_or_else(|| panic!("there is no step {name:?} in version {version}"));
+            assert!(answer.iter().any(is_nothing), "{name}, version {version}: {answer:#?}");
+        }
+    }
 }
 
 #[test]
@@ -92,6 +139,6 @@ fn every_advertised_version_of_every_api_has_a_case() {
 #[test]
 fn every_reason_stands_in_the_documentation_and_is_needed() {
     let documented: BTreeSet<&str> = differences::documented(include_str!("../../docs/compatibility.md"));
-    let listed: BTreeSet<&str> = DIFFERENCES.iter().map(|difference| difference.reason).collect();
+    let listed: BTreeSet<&str> = DIFFERENCES.iter().chain(WHEN_SECURED).map(|difference| difference.reason).collect();
     assert_eq!(documented, listed, "left: rows of docs/compatibility.md, right: reasons in differences.rs");
 }

@@ -27,6 +27,11 @@ impl Mapping {
         }
     }
 
+    /// Learns the port of the listener that is asked from now on.
+    pub fn learn_port(&mut self, port: u16) {
+        self.port = port.to_string();
+    }
+
     /// Numbers members from 1 again: the recording of a group of cases must not depend on those before it.
     pub fn forget_members(&mut self) {
         self.members.clear();
@@ -79,6 +84,15 @@ impl Mapping {
             ("log_dir", _) => "its directory".to_owned(),
             ("value", _) if path.contains("[log.dirs]") => "its directory".to_owned(),
             ("documentation", _) if !matches!(value, "None" | "\"\"") => "text".to_owned(),
+            // SCRAM: the broker's challenge begins with a nonce, and its proof follows from that.
+            ("auth_bytes", _) if value.starts_with("b\"r=") => {
+                format!("a nonce, then {}", value.split_once(',').unwrap_or_default().1.trim_end_matches('"'))
+            }
+            ("auth_bytes", _) if value.starts_with("b\"v=") => "its proof".to_owned(),
+            // Kafka's dump of a request has addresses and ids of objects.
+            ("error_message", _) if value.starts_with("\"Request Request(") => {
+                format!("\"Request (its dump){}", value.rsplit_once(')').unwrap_or_default().1)
+            }
             _ if value == "None" => "null".to_owned(),
             _ => self.text(value),
         };

@@ -14,12 +14,26 @@ use ottla::protocol::wire::{Request, Response};
 
 use crate::answer;
 use crate::ids::{self, Topics};
+use crate::link::{Door, Link};
 use crate::mapping::Mapping;
 use crate::recording::{Fields, Recording};
-use crate::support::connection::{Connection, Reply};
+use crate::support::connection::Reply;
 
 /// How long Kafka's broker may still answer with the old state, after its controller has confirmed a change.
 const KAFKA_CATCHES_UP: Duration = Duration::from_millis(250);
+
+/// The APIs that Kafka's broker passes on to its controller.
+const CHANGES: &[ApiKey] = &[
+    ApiKey::AlterConfigs,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::CreateTopics,
+    ApiKey::CreatePartitions,
+    ApiKey::DeleteTopics,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterUserScramCredentials,
+];
 
 /// How long a broker takes to park a request that it cannot answer yet.
 const PARKS_WITHIN: Duration = Duration::from_millis(100);
@@ -33,37 +47,37 @@ pub enum Kind {
     Ottla,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 pub struct Peer {
-    address: SocketAddr,
+    door: Door,
     kind: Kind,
 }
 
 impl Peer {
     pub fn new(address: SocketAddr, kind: Kind) -> Self {
-        Self { address, kind }
+        Self { door: Door::plain(address), kind }
     }
 
-    fn connect(self) -> Connection {
+    fn connect(&self) -> Link {
         // Where a handler of Kafka fails, it neither answers nor closes the connection. Ottla may be on a busy machine.
         let patience = match self.kind {
             Kind::Kafka => Duration::from_secs(10),
             Kind::Ottla => Duration::from_secs(60),
         };
-        Connection::open(self.address, patience)
+        self.door.open(patience)
     }
 
     /// Asserts that the broker has no topics: the cases create theirs, and must not touch a broker in use.
     pub fn assert_fresh(&self) {
-        let topics = Run::new(*self).ask(&MetadataRequest::default()).topics;
-        assert!(topics.is_empty(), "{} has topics: record from a Kafka that was just started", self.address);
+        let topics = Run::new(self.clone()).ask(&MetadataRequest::default()).topics;
+        assert!(topics.is_empty(), "{} has topics: record from a Kafka that was just started", self.door.address);
     }
 }
 
 /// A run of the cases against one broker.
 pub struct Run {
     peer: Peer,
-    connection: Connection,
+    connection: Link,
     correlation_id: i32,
     mapping: Mapping,
     topics: Topics,
@@ -77,7 +91,7 @@ pub struct Run {
 impl Run {
     pub fn new(peer: Peer) -> Self {
         let connection = peer.connect();
-        let mapping = Mapping::new(peer.address.port());
+        let mapping = Mapping::new(peer.door.address.port());
         Self {
             peer,
             connection,
@@ -95,6 +109,13 @@ impl Run {
     pub fn take_recording(&mut self) -> Recording {
         self.mapping.forget_members();
         std::mem::take(&mut self.recording)
+    }
+
+    /// Goes on over a new connection, through this door.
+    pub fn enter(&mut self, door: Door) {
+        self.mapping.learn_port(door.address.port());
+        self.peer.door = door;
+        self.reconnect();
     }
 
     /// Begins the case of that name.
@@ -170,6 +191,25 @@ impl Run {
             Err(what) => said(what),
         };
         self.write_down(name, api, version, fields);
+    }
+
+    /// Sends a SASL message with nothing but its size around it, records the one that comes back, and returns it.
+    pub fn bare(&mut self, name: &str, message: &str) -> Option<Bytes> {
+        let size = u32::try_from(message.len()).unwrap().to_be_bytes();
+        self.connection.send(&[&size, message.as_bytes()].concat());
+        let received = self.receive();
+        let fields = match &received {
+            Ok(frame) => said(&self.mapping.value("", "auth_bytes", &format!("{frame:?}"), 0)),
+            Err(what) => said(what),
+        };
+        self.write_down(name, ApiKey::SaslHandshake.key(), 0, fields);
+        received.ok()
+    }
+
+    /// Records whether the broker still answers on this connection, as a step of this API and version.
+    pub fn is_open(&mut self, name: &str, api: ApiKey, version: i16) {
+        let outcome = self.exchange(0, &ApiVersionsRequest::default());
+        self.write_down(name, api.key(), version, said(outcome.err().unwrap_or("open")));
     }
 
     /// Sends a request as this frame, and records its answer.
@@ -334,9 +374,7 @@ impl Run {
 
     /// Waits until Kafka's broker knows of a change, which its controller has confirmed earlier.
     fn settle(&mut self, next: ApiKey) {
-        use ApiKey::{AlterConfigs, CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs};
-        let changes = [AlterConfigs, CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs];
-        let is_change = changes.contains(&next);
+        let is_change = CHANGES.contains(&next);
         if self.has_changed && !is_change && self.peer.kind == Kind::Kafka {
             std::thread::sleep(KAFKA_CATCHES_UP);
         }

@@ -23,9 +23,13 @@ pub fn cases(run: &mut Run) {
     whole_errors(run);
 }
 
-type Change<'a> = (&'a str, i8, Option<&'a str>);
+pub(super) type Change<'a> = (&'a str, i8, Option<&'a str>);
 
-fn resource(kind: i8, name: &str, changes: &[Change<'_>]) -> incremental_alter_configs::AlterConfigsResource {
+pub(super) fn resource(
+    kind: i8,
+    name: &str,
+    changes: &[Change<'_>],
+) -> incremental_alter_configs::AlterConfigsResource {
     let config = |(name, operation, value): &Change<'_>| incremental_alter_configs::AlterableConfig {
         name: (*name).into(),
         config_operation: *operation,

@@ -31,7 +31,7 @@ fn by_name(run: &mut Run) {
     run.await_answer(&asked(true), |response| response.topics[0].error_code == ErrorCode::NONE);
 }
 
-fn find(kind: i8, keys: &[&str], version: i16) -> FindCoordinatorRequest {
+pub(super) fn find(kind: i8, keys: &[&str], version: i16) -> FindCoordinatorRequest {
     let key_type = if version == 0 { 0 } else { kind };
     if version < 4 {
         return FindCoordinatorRequest { key: keys[0].into(), key_type, ..Default::default() };
@@ -41,7 +41,7 @@ fn find(kind: i8, keys: &[&str], version: i16) -> FindCoordinatorRequest {
 }
 
 /// Asks until there is a coordinator.
-fn await_coordinator(run: &mut Run, kind: i8) {
+pub(super) fn await_coordinator(run: &mut Run, kind: i8) {
     run.await_answer(&find(kind, &["warm"], 6), |response| response.coordinators[0].error_code == ErrorCode::NONE);
 }
 

@@ -69,11 +69,11 @@ pub(super) fn sync(group: &str, joined: &JoinGroupResponse, shares: &[(&Text, &'
     }
 }
 
-fn heartbeat(group: &str, member: &Text, generation_id: i32) -> HeartbeatRequest {
+pub(super) fn heartbeat(group: &str, member: &Text, generation_id: i32) -> HeartbeatRequest {
     HeartbeatRequest { group_id: group.into(), generation_id, member_id: member.clone(), ..Default::default() }
 }
 
-fn leave(version: i16, group: &str, member: &Text) -> LeaveGroupRequest {
+pub(super) fn leave(version: i16, group: &str, member: &Text) -> LeaveGroupRequest {
     if version < 3 {
         return LeaveGroupRequest { group_id: group.into(), member_id: member.clone(), ..Default::default() };
     }

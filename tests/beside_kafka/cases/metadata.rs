@@ -35,7 +35,7 @@ fn named(names: &[&str]) -> MetadataRequest {
 }
 
 /// A request that creates no topic, from version 4 on.
-fn only_asked(names: &[&str], version: i16) -> MetadataRequest {
+pub(super) fn only_asked(names: &[&str], version: i16) -> MetadataRequest {
     MetadataRequest { allow_auto_topic_creation: version < 4, ..named(names) }
 }
 
@@ -143,7 +143,7 @@ fn log_dirs(run: &mut Run) {
     run.step("none", |_| DescribeLogDirsRequest { topics: Some(Vec::new()) });
 }
 
-fn described(names: &[&str], limit: i32, cursor: Option<(&str, i32)>) -> DescribeTopicPartitionsRequest {
+pub(super) fn described(names: &[&str], limit: i32, cursor: Option<(&str, i32)>) -> DescribeTopicPartitionsRequest {
     let cursor = cursor.map(|(name, partition_index)| Cursor { topic_name: name.into(), partition_index });
     DescribeTopicPartitionsRequest {
         topics: names.iter().map(|name| TopicRequest { name: (*name).into() }).collect(),

@@ -15,6 +15,7 @@ mod moves;
 mod offsets;
 mod produce;
 mod quorum;
+pub mod secured;
 mod security;
 mod sessions;
 mod topics;
@@ -60,7 +61,7 @@ const GROUPS: &[Group] = &[
 ];
 
 pub fn groups() -> impl Iterator<Item = &'static str> {
-    GROUPS.iter().map(|(name, _)| *name)
+    GROUPS.iter().map(|(name, _)| *name).chain(secured::groups())
 }
 
 /// The only group to run, if one is named.
@@ -68,12 +69,16 @@ pub fn only() -> Option<String> {
     std::env::var("OTTLA_CASES").ok()
 }
 
-/// Runs all cases against a broker without topics, and passes on its answers, group by group.
+/// Whether this group is to run.
+fn is_wanted(group: &str) -> bool {
+    only().is_none_or(|only| only == group)
+}
+
+/// Runs all cases against an open broker without topics, and passes on its answers, group by group.
 pub fn run_all(peer: Peer, mut take: impl FnMut(&'static str, Recording)) {
     let mut run = Run::new(peer);
     kit::warm_up(&mut run);
-    let wanted = only();
-    for (name, cases) in GROUPS.iter().filter(|(name, _)| wanted.as_deref().is_none_or(|wanted| wanted == *name)) {
+    for (name, cases) in GROUPS.iter().filter(|(name, _)| is_wanted(name)) {
         cases(&mut run);
         take(name, run.take_recording());
     }

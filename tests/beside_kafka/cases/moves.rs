@@ -22,11 +22,11 @@ pub fn cases(run: &mut Run) {
     run.step("a broker that is not there", |_| UnregisterBrokerRequest { broker_id: NO_BROKER });
 }
 
-fn partition(partition_index: i32, replicas: Option<&[i32]>) -> ReassignablePartition {
+pub(super) fn partition(partition_index: i32, replicas: Option<&[i32]>) -> ReassignablePartition {
     ReassignablePartition { partition_index, replicas: replicas.map(<[i32]>::to_vec) }
 }
 
-fn reassign(name: &str, partitions: Vec<ReassignablePartition>) -> AlterPartitionReassignmentsRequest {
+pub(super) fn reassign(name: &str, partitions: Vec<ReassignablePartition>) -> AlterPartitionReassignmentsRequest {
     let topics = vec![ReassignableTopic { name: name.into(), partitions }];
     AlterPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics, ..Default::default() }
 }

@@ -103,7 +103,7 @@ fn list_offsets_errors(run: &mut Run) {
 }
 
 /// A request for one or several (partition, current epoch, epoch).
-fn ended(topic: &str, asked: &[(i32, i32, i32)]) -> OffsetForLeaderEpochRequest {
+pub(super) fn ended(topic: &str, asked: &[(i32, i32, i32)]) -> OffsetForLeaderEpochRequest {
     let partition = |(partition, current_leader_epoch, leader_epoch): &(i32, i32, i32)| OffsetForLeaderPartition {
         partition: *partition,
         current_leader_epoch: *current_leader_epoch,
@@ -132,7 +132,7 @@ fn epochs(run: &mut Run) {
     run.step("nothing", |_| OffsetForLeaderEpochRequest::default());
 }
 
-fn deleted(topic: &str, asked: &[(i32, i64)]) -> DeleteRecordsRequest {
+pub(super) fn deleted(topic: &str, asked: &[(i32, i64)]) -> DeleteRecordsRequest {
     let partition = |(partition_index, offset): &(i32, i64)| DeleteRecordsPartition {
         partition_index: *partition_index,
         offset: *offset,

@@ -26,7 +26,7 @@ fn plain(name: &str) -> CreatableTopic {
     CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() }
 }
 
-fn create_all(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
+pub(super) fn create_all(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
@@ -209,7 +209,7 @@ pub const BAD_VALUES: &[(&str, &str)] = &[
     ("follower.replication.throttled.replicas", "none"),
 ];
 
-fn delete(names: &[&str]) -> DeleteTopicsRequest {
+pub(super) fn delete(names: &[&str]) -> DeleteTopicsRequest {
     let topic_names = names.iter().map(|name| (*name).into()).collect();
     DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() }
 }
@@ -255,7 +255,7 @@ fn deleted_by_state(run: &mut Run) {
     ask("none", Vec::new());
 }
 
-fn widened(name: &str, count: i32, assignments: Option<&[&[i32]]>) -> CreatePartitionsTopic {
+pub(super) fn widened(name: &str, count: i32, assignments: Option<&[&[i32]]>) -> CreatePartitionsTopic {
     let assignment = |brokers: &&[i32]| CreatePartitionsAssignment { broker_ids: brokers.to_vec() };
     CreatePartitionsTopic {
         name: name.into(),
@@ -264,7 +264,7 @@ fn widened(name: &str, count: i32, assignments: Option<&[&[i32]]>) -> CreatePart
     }
 }
 
-fn widen(topics: Vec<CreatePartitionsTopic>) -> CreatePartitionsRequest {
+pub(super) fn widen(topics: Vec<CreatePartitionsTopic>) -> CreatePartitionsRequest {
     CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
