@@ -141,7 +141,7 @@ def remote_client(
 
 
 def install_tools() -> str:
-    subprocess.run([programs.KAFKA, "classpath"], check=True, stdout=subprocess.DEVNULL)
+    programs.kafka_tools()
     command = programs.kafka_tool(programs.Tool.TOPICS, "--version")
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()[0]
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import random
 import subprocess
 import tempfile
 import time
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -34,6 +36,18 @@ def lines(count: int, seed: int) -> str:
 def properties(path: Path, **given: str) -> str:
     path.write_text("".join(f"{key}={value}\n" for key, value in given.items()))
     return str(path)
+
+
+def ask_worker(address: str, path: str, put: dict[str, str] | None = None, method: str = "GET") -> dict:
+    """A worker's answer; empty for an error, which it gives while it starts or rebalances."""
+    url = f"http://{address}/{path}"
+    body, method = (json.dumps(put).encode(), "PUT") if put else (None, method)
+    request = urllib.request.Request(url, body, {"Content-Type": "application/json"}, method=method)
+    try:
+        with urllib.request.urlopen(request, timeout=30) as answer:
+            return json.load(answer)
+    except OSError:
+        return {}
 
 
 class Worker:

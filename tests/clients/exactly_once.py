@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import re
-import urllib.request
 from collections import Counter
 
-from connect_worker import WORKER, properties
+from connect_worker import WORKER, ask_worker, properties
 from gate import Api, Phase
 from harness.brokers import free_port
 from harness.table import expect
@@ -104,15 +102,7 @@ class Workers:
         self.pipeline.start(name, "org.apache.kafka.connect.cli.ConnectDistributed", file)
 
     def ask(self, path: str, put: dict[str, str] | None = None, worker: str = "", method: str = "GET") -> dict:
-        """A worker's answer; empty for an error, which it gives while it starts or rebalances."""
-        url = f"http://{worker or next(iter(self.pipeline.jvms))}/{path}"
-        body, method = (json.dumps(put).encode(), "PUT") if put else (None, method)
-        request = urllib.request.Request(url, body, {"Content-Type": "application/json"}, method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=30) as answer:
-                return json.load(answer)
-        except OSError:
-            return {}
+        return ask_worker(worker or next(iter(self.pipeline.jvms)), path, put, method)
 
     def are_up(self) -> bool:
         return all(self.ask("health", worker=worker) for worker in self.pipeline.jvms)

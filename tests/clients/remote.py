@@ -39,14 +39,11 @@ def received(record: dict[str, Any]) -> Sent:
     return Sent(decoded(record["key"]), decoded(record["value"]), headers, record["timestamp"])
 
 
-class Remote(scenarios.Client):
-    """`lacks` names the calls that the client does not have."""
+class Caller:
+    """A program that answers such requests. It starts with the first."""
 
-    def __init__(
-        self, bootstrap: str, program: list[str], assignor: str, sends_nothing: bool, lacks: tuple[str, ...]
-    ) -> None:
-        super().__init__(bootstrap)
-        self.program, self.assignor, self.sends_nothing, self.lacks = tuple(program), assignor, sends_nothing, lacks
+    def __init__(self, command: list[str]) -> None:
+        self.command = command
         self.process: subprocess.Popen[str] | None = None
 
     def close(self) -> None:
@@ -61,8 +58,7 @@ class Remote(scenarios.Client):
     def ask(self, do: str, **about: object) -> Any:
         """Send the program a request; its answer. A program that dies or does not answer in time is started again."""
         if self.process is None:
-            command = [*self.program, "calls", self.bootstrap]
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         process = self.process
         patience = threading.Timer(ANSWER_SECONDS, process.kill)
         patience.start()
@@ -81,6 +77,17 @@ class Remote(scenarios.Client):
         if "error" in answer:
             raise Refused(f"{do}: {answer['error']}")
         return answer.get("answer")
+
+
+class Remote(Caller, scenarios.Client):
+    """`lacks` names the calls that the client does not have."""
+
+    def __init__(
+        self, bootstrap: str, program: list[str], assignor: str, sends_nothing: bool, lacks: tuple[str, ...]
+    ) -> None:
+        Caller.__init__(self, [*program, "calls", bootstrap])
+        scenarios.Client.__init__(self, bootstrap)
+        self.program, self.assignor, self.sends_nothing, self.lacks = tuple(program), assignor, sends_nothing, lacks
 
     def create_topic(self, topic: str, partitions: int) -> None:
         self.ask("create", topic=topic, partitions=partitions, configs={})

@@ -102,6 +102,8 @@ class Ottla(Broker):
         self.settings: dict[str, str] = {}
         self.binary: Path | None = None
         """The binary to start instead of the one under test, from the next start on."""
+        self.file: Path | None = None
+        """A configuration file, from the next start on. It names the listeners; `port` becomes that of the first."""
         self.configure(**config)
         self.home = tempfile.TemporaryDirectory(prefix="ottla-broker-")
         self.log_file = Path(self.home.name) / "log"
@@ -120,7 +122,8 @@ class Ottla(Broker):
     def start(self, patience: float = READY_SECONDS) -> float:
         began = time.monotonic()
         command = [*self.prefix, str(self.binary or ottla_binary()), "serve"]
-        command += ["--data-dir", str(self.data_dir), "--listen", f"127.0.0.1:{self.port}"]
+        command += ["--data-dir", str(self.data_dir)]
+        command += ["--config", str(self.file)] if self.file else ["--listen", f"127.0.0.1:{self.port}"]
         keys = {f"OTTLA_{key.upper()}": value for key, value in self.settings.items()}
         environment = {**os.environ, "OTTLA_ADMIN_LISTEN": "127.0.0.1:0", **keys}
         with open(self.log_file, "a") as log:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
 from .load import SEQUENCE_BITS, UNACKED, Ledger, identity
+from .login import Login
 from .routes import Routes
 from .wire import EARLIEST, LATEST
 
@@ -30,7 +31,9 @@ Holding = list[array]
 class Reader:
     """A consumer by assignment from offset 0 of every partition, which checks each record's content."""
 
-    def __init__(self, bootstrap: str, topic: str, partitions: int, isolation: str = "read_committed") -> None:
+    def __init__(
+        self, bootstrap: str, topic: str, partitions: int, isolation: str = "read_committed", login: Login | None = None
+    ) -> None:
         config = {
             "bootstrap.servers": bootstrap,
             "group.id": "by-assignment",
@@ -42,10 +45,14 @@ class Reader:
             "log_level": 0,
         }
         self.topic = topic
-        self.consumer = Consumer(config)
-        self.consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
         self.errors: Counter[str] = Counter()
         self.held: Holding = [array("Q") for _ in range(partitions)]
+        self.consumer = self.open(config | (login.librdkafka() if login else {}))
+
+    def open(self, config: dict[str, object]) -> Consumer:
+        consumer = Consumer(config)
+        consumer.assign([TopicPartition(self.topic, partition, 0) for partition in range(len(self.held))])
+        return consumer
 
     def poll(self) -> None:
         for message in self.consumer.consume(2000, 0.2):
@@ -91,8 +98,8 @@ class Reader:
         self.consumer.close()
 
 
-def ends(bootstrap: str, topic: str, partitions: int) -> list[int]:
-    with Routes(bootstrap) as routes:
+def ends(bootstrap: str, topic: str, partitions: int, login: Login | None = None) -> list[int]:
+    with Routes(bootstrap, login=login) as routes:
         return [routes.offset(topic, partition, LATEST) for partition in range(partitions)]
 
 
@@ -101,20 +108,20 @@ def starts(bootstrap: str, topic: str, partitions: int) -> list[int]:
         return [routes.offset(topic, partition, EARLIEST) for partition in range(partitions)]
 
 
-def scan(bootstrap: str, topic: str, partitions: int) -> Holding:
+def scan(bootstrap: str, topic: str, partitions: int, login: Login | None = None) -> Holding:
     """All records that the topic holds now."""
-    reader = Reader(bootstrap, topic, partitions)
+    reader = Reader(bootstrap, topic, partitions, login=login)
     try:
-        return reader.read_to(ends(bootstrap, topic, partitions))
+        return reader.read_to(ends(bootstrap, topic, partitions, login))
     finally:
         reader.close()
 
 
-class Tail:
+class Following:
     """A reader in a thread of its own that follows the topic through every restart."""
 
-    def __init__(self, bootstrap: str, topic: str, partitions: int) -> None:
-        self.reader = Reader(bootstrap, topic, partitions)
+    def __init__(self, reader: Reader) -> None:
+        self.reader = reader
         self.stopping = threading.Event()
         self.failure: Exception | None = None
         self.thread = threading.Thread(target=self.run, daemon=True)
@@ -137,6 +144,13 @@ class Tail:
             return self.reader.read_to(upto)
         finally:
             self.reader.close()
+
+
+class Tail(Following):
+    """The same with a reader by assignment."""
+
+    def __init__(self, bootstrap: str, topic: str, partitions: int) -> None:
+        super().__init__(Reader(bootstrap, topic, partitions))
 
 
 @dataclass

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from .brokers import Ottla
+from .login import Login
 from .routes import Routes, View
 
 FIRST_PORT = 20000
@@ -20,6 +21,8 @@ class Cluster:
     def __init__(self, home: Path, count: int = 3, port: int = FIRST_PORT, **config: str) -> None:
         """Clients use the ports `port` + id, brokers those 100 above. `config` is for every broker."""
         self.home, self.port, self.config = home, port, config
+        self.login: Login | None = None
+        """How this object signs in, once the brokers' `port` is that of a SASL_SSL listener."""
         home.mkdir(parents=True, exist_ok=True)
         self.brokers = {number: self.make(number) for number in range(1, count + 1)}
 
@@ -61,7 +64,7 @@ class Cluster:
 
     def view(self, topic: str, at: int | None = None) -> View:
         """A topic's metadata at a broker (or any)."""
-        with Routes(self.brokers[at].bootstrap if at else self.bootstrap) as routes:
+        with Routes(self.brokers[at].bootstrap if at else self.bootstrap, login=self.login) as routes:
             return routes.view(topic)
 
     def wait_led(self, topic: str, partitions: int, at: list[int] | None = None, seconds: float = 60.0) -> None:

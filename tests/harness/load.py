@@ -16,6 +16,8 @@ from pathlib import Path
 
 from confluent_kafka import KafkaError, Message, Producer
 
+from .login import Login
+
 SEQUENCE_BITS = 40
 IN_FLIGHT = 4000
 """The most records that a producer has in flight."""
@@ -75,6 +77,7 @@ class Load:
         a_second: int | None = None,
         log: Path | None = None,
         first: int = 0,
+        login: Login | None = None,
     ) -> None:
         """`a_second`: how many records each producer sends a second, at most. `log`: where the client logs its
         sequences. `first`: the first producer's number, for a topic that other loads have written to."""
@@ -98,6 +101,7 @@ class Load:
             "retry.backoff.ms": 50,
             "error_cb": self.on_error,
         }
+        config |= login.librdkafka() if login else {}
         told = {"logger": logger_to(log)} if log else {}
         config |= {"debug": "eos"} if log else {"log_level": 0}
         self.producers = {number: Producer(config, **told) for number in range(first, first + producers)}

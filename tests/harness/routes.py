@@ -6,6 +6,7 @@ import struct
 import time
 from dataclasses import dataclass, field
 
+from .login import Login
 from .wire import CREATE_TOPICS, LEADERLESS, METADATA, Reader, Wire, string
 
 FIND_COORDINATOR, DESCRIBE_CLUSTER = 10, 60
@@ -51,9 +52,9 @@ def nullable(answer: Reader) -> str:
 class Routes:
     """Connections to a cluster's brokers, made when they are needed."""
 
-    def __init__(self, bootstrap: str, timeout: float = 10.0) -> None:
+    def __init__(self, bootstrap: str, timeout: float = 10.0, login: Login | None = None) -> None:
         self.bootstrap = bootstrap.split(",")
-        self.timeout = timeout
+        self.timeout, self.login = timeout, login
         self.wires: dict[str, Wire] = {}
         self.known: dict[str, View] = {}
 
@@ -66,7 +67,7 @@ class Routes:
 
     def to(self, address: str) -> Wire:
         if address not in self.wires:
-            self.wires[address] = Wire(address, self.timeout)
+            self.wires[address] = Wire(address, self.timeout, self.login)
         return self.wires[address]
 
     def drop(self, address: str) -> None:

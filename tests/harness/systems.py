@@ -86,9 +86,9 @@ class OttlaCluster(System):
 class KafkaCluster(System):
     SETTINGS = ("log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=1000")
 
-    def __init__(self, home: Path, count: int = 3, also: tuple[str, ...] = ()) -> None:
+    def __init__(self, home: Path, count: int = 3, also: tuple[str, ...] = (), port: int | None = None) -> None:
         """Three brokers get min.insync.replicas=2 from benches/kafka. `also` are more settings."""
-        self.port = free_port()
+        self.port = port or free_port()
         settings = [part for setting in self.SETTINGS + also for part in ("--set", setting)]
         state = self.run("up", "-n", str(count), "--heap", "1g", "--data-dir", str(home / "kafka"), *settings)
         self.state = json.loads(state)

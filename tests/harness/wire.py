@@ -12,10 +12,12 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from .login import Login, trusting
 from .table import eventually
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_FETCH, DESCRIBE_GROUPS = 0, 1, 2, 3, 9, 15
 CREATE_TOPICS, DESCRIBE_CONFIGS, INCREMENTAL_ALTER_CONFIGS, CONSUMER_GROUP_DESCRIBE = 19, 32, 44, 69
+SASL_HANDSHAKE, SASL_AUTHENTICATE, SASL_AUTHENTICATION_FAILED = 17, 36, 58
 OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, UNKNOWN_TOPIC, TOPIC_EXISTS, KAFKA_STORAGE_ERROR = 1, 2, 3, 36, 56
 LEADERLESS = (3, 5, 6)
 """Codes of a broker that has just started: unknown partition, leader not available, not the leader."""
@@ -134,6 +136,10 @@ class NotCoordinator(ValueError):
     """Another broker coordinates the group."""
 
 
+class LoginRefused(ValueError):
+    """The broker does not know the user, or the password is wrong."""
+
+
 class Reader:
     """Reads the fields of an answer in order."""
 
@@ -177,10 +183,24 @@ class Reader:
 class Wire:
     """One connection to one broker."""
 
-    def __init__(self, bootstrap: str, timeout: float = 30.0) -> None:
+    def __init__(self, bootstrap: str, timeout: float = 30.0, login: Login | None = None) -> None:
+        """With `login`, to a SASL_SSL listener."""
         host, port = bootstrap.split(",")[0].rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout)
         self.correlation = 0
+        if login:
+            self.socket = trusting(login.authority).wrap_socket(self.socket, server_hostname=host)
+            self.sign_in(login)
+
+    def sign_in(self, login: Login) -> None:
+        if code := self.request(SASL_HANDSHAKE, 1, string("PLAIN")).number("h"):
+            raise ValueError(f"SaslHandshake answers {code}")
+        message = f"\0{login.user}\0{login.password}".encode()
+        answer = self.request(SASL_AUTHENTICATE, 1, struct.pack(">i", len(message)) + message)
+        if code := answer.number("h"):
+            self.close()
+            kind = LoginRefused if code == SASL_AUTHENTICATION_FAILED else ValueError
+            raise kind(f"SaslAuthenticate of {login.user} answers {code}: {answer.string()}")
 
     def __enter__(self) -> Wire:
         return self

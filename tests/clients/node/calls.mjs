@@ -35,7 +35,8 @@ function version(name) {
   throw new Error(`${name} is in none of ${places}`)
 }
 
-async function serve(client) {
+/** Answers requests until the standard input ends. */
+export async function serve(client) {
   for await (const line of createInterface({ input: process.stdin, crlfDelay: Infinity })) {
     const request = JSON.parse(line)
     let said

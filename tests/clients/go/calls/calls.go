@@ -89,16 +89,22 @@ func Main(module string, client func(bootstrap string) (Client, error), member f
 	case len(args) == 1 && args[0] == "version":
 		fmt.Println(version(module))
 	case len(args) == 2 && args[0] == "calls":
-		err = serve(args[1], client)
+		err = serveClient(args[1], client)
 	case len(args) == 6 && args[0] == "member":
 		err = member(Membership{args[1], args[2], args[3], args[4], args[5]})
 	default:
 		err = fmt.Errorf("cannot be run with %q", args)
 	}
+	Exit(err)
+}
+
+// Exit ends the program, as failed if there is an error.
+func Exit(err error) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+	os.Exit(0)
 }
 
 func version(module string) string {
@@ -111,11 +117,16 @@ func version(module string) string {
 	return ""
 }
 
-func serve(bootstrap string, open func(string) (Client, error)) error {
+func serveClient(bootstrap string, open func(string) (Client, error)) error {
 	client, err := open(bootstrap)
 	if err != nil {
 		return err
 	}
+	return Serve(func(request Request) (any, error) { return do(client, request) })
+}
+
+// Serve answers requests until the standard input ends.
+func Serve[R any](do func(R) (any, error)) error {
 	lines := bufio.NewReaderSize(os.Stdin, 1<<20)
 	answers := json.NewEncoder(os.Stdout)
 	for {
@@ -123,12 +134,12 @@ func serve(bootstrap string, open func(string) (Client, error)) error {
 		if err != nil {
 			return nil
 		}
-		var request Request
+		var request R
 		if err := json.Unmarshal(line, &request); err != nil {
 			return err
 		}
 		said := map[string]any{}
-		if answer, err := do(client, request); err != nil {
+		if answer, err := do(request); err != nil {
 			said["error"] = err.Error()
 		} else {
 			said["answer"] = answer

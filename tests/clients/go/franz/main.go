@@ -1,4 +1,4 @@
-// franz-go against one broker: see remote.py, groups.py and actors.py.
+// franz-go against one broker: see remote.py, groups.py, actors.py and secured/pairs.py.
 package main
 
 import (
@@ -32,6 +32,9 @@ func main() {
 	if len(os.Args) == 3 && os.Args[1] == "transactions" {
 		serveActors(os.Args[2])
 		return
+	}
+	if len(os.Args) == 2 && os.Args[1] == "pairs" {
+		calls.Exit(calls.Serve(new(pair).do))
 	}
 	calls.Main("github.com/twmb/franz-go", open, member)
 }

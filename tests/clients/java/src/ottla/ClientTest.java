@@ -7,7 +7,8 @@ import org.apache.kafka.clients.admin.Admin;
 /**
  * Apache Kafka's Java client against one broker, whose address is the argument: every scenario prints a result line.
  * With the arguments that `groups.py` names it is a member of a group instead, and with those of `actors.py` it
- * runs transactions. With `read BOOTSTRAP TOPIC OFFSET` it prints records.
+ * runs transactions. With `read BOOTSTRAP TOPIC OFFSET` it prints records. With `pairs` or `tools` it answers the
+ * requests of `secured/pairs.py` or `secured/tools.py`.
  */
 public final class ClientTest {
     interface Body {
@@ -24,6 +25,10 @@ public final class ClientTest {
             Actor.serve(arguments[1]);
         } else if (arguments[0].equals("read")) {
             ToEnd.print(arguments[1], arguments[2], Long.parseLong(arguments[3]));
+        } else if (arguments[0].equals("pairs")) {
+            Calls.serve(new Pair());
+        } else if (arguments[0].equals("tools")) {
+            Calls.serve(new Tools());
         } else {
             scenarios(arguments[0]);
         }
