@@ -99,8 +99,12 @@ impl Log {
             journal.put_purged(id, cut);
         }
         let files = Files::open(disk.as_ref(), &dir, group.purged)?;
+        let has_raft_start = files.live.first().is_none_or(|first| match group.purged {
+            Some(purged) => first.name.first_index <= purged.index.next(),
+            None => first.name.first_offset.0 == 0,
+        });
         let cleaned = match group.cleaned.clone().or_else(|| has_cleaned.then(Arc::default)) {
-            Some(manifest) => CleanedSet::open(disk.as_ref(), &cleaned_directory(id), &manifest)?,
+            Some(manifest) => CleanedSet::open(disk.as_ref(), &cleaned_directory(id), &manifest, has_raft_start)?,
             None => CleanedSet::default(),
         };
         let (log, mut recovered) = Recovery { disk, journal, id, dir, config, clean: how.clean, group }.run(files)?;

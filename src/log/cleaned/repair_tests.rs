@@ -1,17 +1,19 @@
 //! Copies of cleaned segments, and their damage: found by the scrub, mended by a copy, or given up offline.
 
+use std::sync::Arc;
+
 use super::set::CleanedSet;
 use super::test_kit::{Dice, OPTIONS, Replica};
 use super::test_model::Outcome;
 use super::{CleanError, CleanOptions, CleanedCopy, Lent};
 use crate::ids::Offset;
-use crate::log::LogError;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
 use crate::log::journal::Journal;
 use crate::log::name::cleaned_directory;
 use crate::log::repair::{Examined, examine};
 use crate::log::test_kit::PARTITION;
+use crate::log::{Log, LogConfig, LogError, OpenAfter};
 use crate::protocol::batch::BatchHeader;
 
 fn complete(mut copy: CleanedCopy, lender: &Replica, borrower: &mut Replica) -> Result<(), CleanError> {
@@ -179,10 +181,23 @@ fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     let newest = replica.cleaned_paths();
     let disk = replica.disk.after_power_cut();
     for _start in 0..2 {
-        CleanedSet::open(&disk, &cleaned_directory(PARTITION), &lost)?;
+        CleanedSet::open(&disk, &cleaned_directory(PARTITION), &lost, true)?;
         for path in &newest {
             assert!(disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?.len()? > 0, "{path}");
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn segments_of_a_first_swap_that_the_journal_has_lost_are_kept() -> Outcome {
+    let replica = Replica::cleaned(1, 30)?;
+    let disk = replica.disk.after_power_cut();
+    let journal = Journal::open(Arc::new(Replica::written(1, 30)?.disk.after_power_cut()))?;
+    // Whether such a log opens is not the question.
+    drop(Log::open(Arc::new(disk.clone()), journal, PARTITION, LogConfig::default(), OpenAfter { clean: false }));
+    for path in replica.cleaned_paths() {
+        assert!(disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?.len()? > 0, "{path}");
     }
     Ok(())
 }

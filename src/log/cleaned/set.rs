@@ -42,16 +42,21 @@ pub(in crate::log) struct CleanedSet {
 
 impl CleanedSet {
     /// Opens the listed segments in `dir`, and removes others: a crash has left them before or after a swap. But no
-    /// crash takes a listed one away. If one is missing, the journal may have lost a swap, and the others may be the
-    /// only copy of their records: they are set aside.
-    pub(in crate::log) fn open(disk: &dyn Disk, dir: &str, manifest: &Manifest) -> io::Result<Self> {
+    /// crash takes a listed one away, or the beginning of Raft's log. If either is missing, the journal may have lost a
+    /// swap, and the others may be the only copy of their records: they are set aside.
+    pub(in crate::log) fn open(
+        disk: &dyn Disk,
+        dir: &str,
+        manifest: &Manifest,
+        has_raft_start: bool,
+    ) -> io::Result<Self> {
         disk.create_dir_all(dir)?;
         let listed: BTreeSet<SegmentName> = manifest.files.iter().map(|file| file.name).collect();
         let mut generation = listed.iter().map(|name| name.generation).max().unwrap_or(0);
         let entries = disk.list(dir)?;
         let present: BTreeSet<SegmentName> =
             entries.iter().filter_map(|entry| SegmentName::parse(entry.name.strip_suffix(LOG)?)).collect();
-        let is_whole = listed.is_subset(&present);
+        let is_whole = has_raft_start && listed.is_subset(&present);
         for entry in entries {
             let name = [LOG, INDEX].iter().find_map(|suffix| entry.name.strip_suffix(suffix));
             if let Some(name) = name.and_then(SegmentName::parse).filter(|name| !listed.contains(name)) {
