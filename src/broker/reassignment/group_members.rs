@@ -413,6 +413,8 @@ async fn step(node: &Node, group: &Group, members: &Members, goal: &TargetMember
         if let Some(cleaned) = goal.cleaned {
             for learner in goal.voters.intersection(&members.learners) {
                 if !cleaned_end(node, group.id(), *learner).await.is_ok_and(|end| end >= cleaned) {
+                    // After a restart the learner may not know that the cleaning is committed.
+                    group.heartbeat().await;
                     return Ok(());
                 }
             }
