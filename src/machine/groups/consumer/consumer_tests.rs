@@ -258,9 +258,11 @@ fn an_expression_matches_only_what_its_member_may_see_and_follows_its_rights() {
     let mut b = Client { topics: vec!["secret"], ..client("b") };
     kit.settle(&mut [&mut a, &mut b]);
     assert_eq!((a.numbers().len(), b.numbers().len()), (1, 2));
+    let epoch = kit.described().group_epoch;
     kit.take_over();
     kit.pass(2_000);
     kit.settle(&mut [&mut b, &mut a]);
+    assert_eq!(kit.described().group_epoch, epoch);
     assert_eq!((a.numbers().len(), b.numbers().len()), (1, 2), "a new coordinator goes by the rights, too");
     for (hidden, count) in [(&[("a", "secret"), ("a", "open")][..], 0), (&[("a", "secret")], 1)] {
         kit.topics.hide(hidden);

@@ -82,7 +82,7 @@ impl Group {
         if before.is_some_and(|(other, known)| if other == id { known.as_ref() == viewer } else { has_it(other) }) {
             return;
         }
-        if self.regexes.contains_key(regex) && before.and_then(|(_, known)| known.as_ref()) != viewer {
+        if self.regexes.contains_key(regex) && before.is_none_or(|(_, known)| known.as_ref() != viewer) {
             self.seen = None;
         }
         self.viewers.insert(regex.clone(), (id.clone(), viewer.cloned()));
@@ -190,10 +190,11 @@ impl Group {
         for regex in self.regexes.keys().cloned().collect::<Vec<_>>() {
             // An expression that another version accepted, and that is invalid here, matches nothing.
             let compiled = if there.is_empty() { None } else { compile(&regex).ok() };
-            let viewer = self.viewers.get(&regex).and_then(|(_, viewer)| viewer.as_ref());
+            let viewer = self.viewers.get(&regex).map(|(_, viewer)| viewer.as_ref());
             let known = &mut self.regexes.get_mut(&regex).expect("it is one of them").1;
             let mut is_other = gone.iter().filter(|name| known.remove(*name)).count() > 0;
-            for name in &there {
+            // After a load, the stored topics stay until a member with the expression is heard.
+            for (name, viewer) in there.iter().filter_map(|name| Some((name, viewer?))) {
                 let stands = compiled.as_ref().is_some_and(|compiled| counts(compiled, viewer, name, topics));
                 is_other |= if stands { known.insert(name.clone()) } else { known.remove(name) };
             }
