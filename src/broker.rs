@@ -212,7 +212,7 @@ impl Parts {
         let mut random = StdRng::seed_from_u64(env.seed);
         let ids = (kafka_id(&mut random), kafka_id(&mut random));
         let endpoints = endpoints(config, listeners, port);
-        let may_found = listeners.may_found(config, port.is_some_and(|port| port.is_public));
+        let may_found = |level| listeners.may_found(config, port.is_some_and(|port| port.is_public), level);
         let (founding, known) = find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
         let (metrics, clean) = (metrics(&security), home.was_clean());
@@ -403,11 +403,11 @@ async fn find_cluster(
     is_new: bool,
     ids: (String, String),
     endpoints: &Endpoints,
-    may_found: Result<(), BrokerError>,
+    may_found: impl Fn(Level) -> Result<(), BrokerError>,
 ) -> Result<(Founding, Vec<Peer>), BrokerError> {
     match port {
         Some(port) if is_new => return port.find_cluster(env, &ids, endpoints, may_found).await,
-        None if is_new => may_found?,
+        None if is_new => may_found(Level::NEWEST)?,
         _ => {}
     }
     Ok((Founding::new_cluster(ids.0, ids.1, Level::NEWEST), Vec::new()))

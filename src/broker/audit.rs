@@ -14,9 +14,9 @@ use super::error::BrokerError;
 use super::retry::LoggedReason;
 use crate::cluster::calls;
 use crate::config::Config;
-use crate::machine::controller::Controller;
 use crate::machine::controller::names::{check_name, is_internal};
 use crate::machine::controller::topics::{NewTopic, TopicDefaults};
+use crate::machine::controller::{Controller, Level};
 use crate::protocol::batch::check_client_header;
 use crate::protocol::compression::Compression;
 use crate::protocol::record::{BatchBuilder, NewRecord};
@@ -118,6 +118,9 @@ async fn to_topic(context: &Context, name: &str, lines: &[String]) -> Result<(),
         batch.push(&NewRecord { timestamp, value: Some(line.as_bytes()), ..NewRecord::default() });
     }
     let is_committed = match context.node.peers().link(leader).filter(|_| leader != context.broker) {
+        Some(_) if context.controller.read(Controller::level) < Level::SECURITY => {
+            return Err("another broker leads the topic, and takes lines only after `ottla cluster upgrade`".to_owned());
+        }
         Some(link) => calls::append_audit(&link, id, batch.build()).await.map_err(|error| error.to_string())?,
         None => append_here(context.replicas.get(id), batch.build()).await,
     };

@@ -88,8 +88,9 @@ impl Listeners {
     }
 
     /// Checks that a new cluster would be closed to strangers.
-    pub(super) fn may_found(&self, config: &Config, is_cluster_public: bool) -> Result<(), BrokerError> {
-        let Some(open) = self.open_ports(config, is_cluster_public, config.security.has_super_user()) else {
+    pub(super) fn may_found(&self, config: &Config, is_cluster_public: bool, level: Level) -> Result<(), BrokerError> {
+        let is_enforced = config.security.has_super_user() && level >= Level::SECURITY;
+        let Some(open) = self.open_ports(config, is_cluster_public, is_enforced) else {
             return Ok(());
         };
         Err(BrokerError::Security(format!(

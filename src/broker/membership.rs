@@ -134,7 +134,7 @@ impl Port {
         env: &Env,
         ids: &(String, String),
         endpoints: &Endpoints,
-        may_found: Result<(), BrokerError>,
+        may_found: impl Fn(Level) -> Result<(), BrokerError>,
     ) -> Result<(Founding, Vec<Peer>), BrokerError> {
         let (cluster_id, drawn) = ids;
         let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
@@ -158,8 +158,8 @@ impl Port {
                     called.unwrap_or_default()
                 )),
                 Step::Found => {
-                    may_found?;
                     let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, Level::min);
+                    may_found(level)?;
                     let founding = Founding::new_cluster(cluster_id.clone(), directory_id.clone(), level);
                     tracing::info!(cluster = cluster_id, "founded a cluster");
                     return Ok((founding, Vec::new()));
