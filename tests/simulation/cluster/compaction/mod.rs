@@ -221,7 +221,12 @@ async fn drive(run: Run, behind: Behind) {
 async fn cover(run: &Run, turn: &mut u64) {
     let stage = &run.context.clients;
     run.waits_for("cleanings, cuts, a mended segment, transactions and reads");
+    let began = Instant::now();
     while !run.coverage.borrow().is_enough() && run.history.borrow().violations.is_empty() {
+        // A reassignment that arrived late may have taken the replica away whose bits flip.
+        if began.elapsed() > ms(30_000) && stage.replicas(0, turn).await < BROKERS {
+            stage.clone().moves(0, *turn).await;
+        }
         pause().await;
     }
     run.waits_for("a copy of cleaned segments");
