@@ -1,19 +1,20 @@
 //! DescribeLogDirs: what lies in this broker's data directory (KIP-113, KIP-827).
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::on_disk::on_disk;
-use crate::ids::TopicId;
+use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_log_dirs::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use crate::protocol::value::Text;
 use crate::replica::set::HostedPartition;
 use crate::server::call::Call;
+use crate::server::context::Context;
 
 /// The first version with an error for the whole request.
 const ERROR_FROM: i16 = 3;
@@ -25,26 +26,16 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
         return DescribeLogDirsResponse { error_code, ..Default::default() };
     }
     let context = &call.context;
-    let asked: Option<HashSet<(Text, i32)>> = request.topics.map(|topics| {
-        let named = |name: Text, partitions: Vec<i32>| partitions.into_iter().map(move |index| (name.clone(), index));
-        topics.into_iter().flat_map(|topic| named(topic.topic, topic.partitions)).collect()
-    });
-    let names: BTreeMap<TopicId, Text> = context
-        .controller
-        .read(|controller| controller.topics().map(|topic| (topic.id, topic.name.as_str().into())).collect());
+    let Chosen { names, held } = request.topics.map_or_else(|| all(context), |topics| named(context, topics));
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
-    for (id, held) in context.replicas.all() {
+    for (id, held) in held {
         let (HostedPartition::Online(replica), Some(name)) = (held, names.get(&id.topic)) else { continue };
-        let index = id.partition.0;
-        if asked.as_ref().is_some_and(|asked| !asked.contains(&(name.clone(), index))) {
-            continue;
-        }
         // Partitions come in the order of their topics' ids, so those of a topic come together.
         if topics.last().is_none_or(|topic| topic.name != *name) {
             topics.push(DescribeLogDirsTopic { name: name.clone(), ..Default::default() });
         }
         let partition = DescribeLogDirsPartition {
-            partition_index: index,
+            partition_index: id.partition.0,
             partition_size: i64::try_from(replica.log().size_bytes()).unwrap_or(i64::MAX),
             offset_lag: 0,
             is_future_key: false,
@@ -67,4 +58,27 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
         is_cordoned: false,
     };
     DescribeLogDirsResponse { results: vec![result], ..Default::default() }
+}
+
+/// The partitions of an answer in the order of their ids, and the names of their topics.
+struct Chosen {
+    names: BTreeMap<TopicId, Text>,
+    held: Vec<(PartitionId, HostedPartition)>,
+}
+
+fn all(context: &Context) -> Chosen {
+    let names = context
+        .controller
+        .read(|controller| controller.topics().map(|topic| (topic.id, topic.name.as_str().into())).collect());
+    Chosen { names, held: context.replicas.all() }
+}
+
+fn named(context: &Context, topics: Vec<DescribableLogDirTopic>) -> Chosen {
+    let (mut names, mut ids) = (BTreeMap::new(), BTreeSet::new());
+    for asked in topics {
+        let Some(topic) = context.controller.topic_id(&asked.topic) else { continue };
+        ids.extend(asked.partitions.iter().map(|index| PartitionId { topic, partition: PartitionIndex(*index) }));
+        names.insert(topic, asked.topic);
+    }
+    Chosen { names, held: ids.into_iter().filter_map(|id| Some((id, context.replicas.held(id)?))).collect() }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::topic_view::{self, TopicView};
+use crate::ids::PartitionIndex;
 use crate::machine::access::{Operation, ResourceType};
 use crate::machine::controller::names::{check_name, is_internal};
 use crate::protocol::error_code::ErrorCode;
@@ -71,8 +72,27 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
             }
         }
     }
+    add_states(call, &mut page.topics);
     page.topics.sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     DescribeTopicPartitionsResponse { topics: page.topics, next_cursor: page.next, ..Default::default() }
+}
+
+/// Adds each partition's leader and replicas in sync. They are kept by id, and in that order looked up the fastest.
+fn add_states(call: &Call, topics: &mut [DescribeTopicPartitionsResponseTopic]) {
+    let mut by_id: Vec<_> = topics.iter_mut().collect();
+    by_id.sort_unstable_by_key(|topic| topic.topic_id);
+    for topic in by_id {
+        for it in &mut topic.partitions {
+            let stands = topic_view::partition(
+                &call.context,
+                topic.topic_id,
+                PartitionIndex(it.partition_index),
+                &it.replica_nodes,
+            );
+            (it.leader_id, it.leader_epoch) = (stands.leader_id, stands.leader_epoch);
+            (it.isr_nodes, it.offline_replicas) = (stands.isr, stands.offline);
+        }
+    }
 }
 
 fn invalid(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
@@ -123,20 +143,14 @@ impl Page {
             self.next = Some(Cursor { topic_name: name.clone(), partition_index });
         }
         let taken = partitions.into_iter().take(end).skip(from);
-        let described = taken.map(|(index, replica_nodes)| {
-            let stands = topic_view::partition(&call.context, id, index, &replica_nodes);
-            DescribeTopicPartitionsResponsePartition {
-                // A missing leader is no error in this API: `leader_id` shows it.
-                error_code: ErrorCode::NONE,
-                partition_index: index.0,
-                leader_id: stands.leader_id,
-                leader_epoch: stands.leader_epoch,
-                replica_nodes,
-                isr_nodes: stands.isr,
-                eligible_leader_replicas: Some(Vec::new()),
-                last_known_elr: Some(Vec::new()),
-                offline_replicas: stands.offline,
-            }
+        let described = taken.map(|(index, replica_nodes)| DescribeTopicPartitionsResponsePartition {
+            // A missing leader is no error in this API: `leader_id` shows it.
+            error_code: ErrorCode::NONE,
+            partition_index: index.0,
+            replica_nodes,
+            eligible_leader_replicas: Some(Vec::new()),
+            last_known_elr: Some(Vec::new()),
+            ..Default::default()
         });
         let partitions: Vec<_> = described.collect();
         self.left -= partitions.len();

@@ -111,9 +111,13 @@ fn all(call: &Call) -> Vec<MetadataResponseTopic> {
         .context
         .controller
         .read(|controller| controller.topics().map(|topic| TopicView::of(controller, topic)).collect());
-    let seen = views.into_iter().filter(|view| call.sees_topic(&view.name));
-    let served = seen.map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
-    served.filter(|topic| !topic.partitions.is_empty()).collect()
+    let mut seen: Vec<_> = views.into_iter().filter(|view| call.sees_topic(&view.name)).collect();
+    // The states of partitions are kept by id. In that order, each look-up finds in the cache what the last one read.
+    seen.sort_unstable_by_key(|view| view.id);
+    let served = seen.into_iter().map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
+    let mut topics: Vec<_> = served.filter(|topic| !topic.partitions.is_empty()).collect();
+    topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    topics
 }
 
 fn by_id(call: &Call, listed: &[MetadataRequestTopic]) -> Vec<MetadataResponseTopic> {
