@@ -17,6 +17,8 @@ from .forming import say
 from .records import REPLICAS, Kill, Settings
 
 QUIET = "quiet"
+RETURNS_A_SECOND = 8
+"""Leaderships that a broker gives back after the kills. A partition's minute of rest begins after that."""
 
 
 class KillResting(Kill):
@@ -49,7 +51,8 @@ class KillResting(Kill):
     def round(self, number: int) -> None:
         brokers = self.cluster.brokers.values()
         self.at_rest = (number - 1) % self.settings.rest_every == 0
-        if self.at_rest and not many.wait_resting(brokers, self.quiet):
+        patience = many.REST_SECONDS + self.quiet / RETURNS_A_SECOND
+        if self.at_rest and not many.wait_resting(brokers, self.quiet, patience):
             raise TimeoutError(f"only {many.resting(brokers)} of {self.quiet} replicas a broker rest")
         say(f"resting replicas: {many.resting(brokers)}")
         super().round(number)
