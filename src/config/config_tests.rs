@@ -91,6 +91,11 @@ format = "json"
 listen = "127.0.0.1:9645"
 tls = true
 token = "env:TOKEN"
+console = false
+hosts = ["kafka.example.com"]
+otlp = "http://collector:4318/v1/metrics"
+otlp_seconds = 17
+otlp_authorization = "env:OTLP"
 [tls]
 dir = "/etc/ottla/certs"
 cert = "/etc/ottla/cert.pem"

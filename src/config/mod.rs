@@ -6,6 +6,7 @@
 //! This module opens no file, reads no environment, and uses no other module but [`crate::ids`]. `config/ottla.toml`
 //! holds every key with its default (a test compares them).
 
+mod entries;
 mod host_port;
 pub mod lenient;
 mod listener;
@@ -16,6 +17,7 @@ mod read;
 mod security;
 mod value;
 
+pub use entries::{Entry, entries};
 pub use host_port::HostPort;
 pub use listener::{ClientCertificates, Listener, Protocol};
 pub use principal_rules::PrincipalRules;
@@ -272,6 +274,16 @@ pub struct Admin {
     pub tls: bool,
     /// The bearer token that `/metrics` asks for, if any.
     pub token: Option<Secret>,
+    /// Whether the port serves the console.
+    pub console: bool,
+    /// Further names under which browsers reach the console.
+    pub hosts: Vec<String>,
+    /// The URL to which metrics are pushed by OTLP over HTTP, if any.
+    pub otlp: Option<String>,
+    /// How often they are pushed.
+    pub otlp_seconds: u64,
+    /// The `Authorization` header of a push, if any.
+    pub otlp_authorization: Option<Secret>,
 }
 
 impl Default for Broker {
@@ -372,7 +384,16 @@ impl Default for Log {
 
 impl Default for Admin {
     fn default() -> Self {
-        Self { listen: Some(HostPort::new("127.0.0.1", 9644)), tls: false, token: None }
+        Self {
+            listen: Some(HostPort::new("127.0.0.1", 9644)),
+            tls: false,
+            token: None,
+            console: true,
+            hosts: Vec::new(),
+            otlp: None,
+            otlp_seconds: 30,
+            otlp_authorization: None,
+        }
     }
 }
 
@@ -392,7 +413,7 @@ const fn key(
 }
 
 /// The most keys that an operator can be expected to know: those of an open broker, and those that close it.
-const KEYS_MAX: usize = 42 + 24;
+const KEYS_MAX: usize = 47 + 24;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// A frame's length is a signed integer of four bytes.
@@ -471,6 +492,11 @@ const KEYS: &[Key] = &[
     key("admin", "listen", |c, v| v.address_or_empty().map(|address| c.admin.listen = address)),
     key("admin", "tls", |c, v| v.boolean().map(|yes| c.admin.tls = yes)),
     key("admin", "token", |c, v| Secret::read(v).map(|secret| c.admin.token = secret)),
+    key("admin", "console", |c, v| v.boolean().map(|yes| c.admin.console = yes)),
+    key("admin", "hosts", |c, v| v.host_names().map(|names| c.admin.hosts = names)),
+    key("admin", "otlp", |c, v| v.url_or_empty().map(|url| c.admin.otlp = url)),
+    key("admin", "otlp_seconds", |c, v| v.number(1, 3_600).map(|n| c.admin.otlp_seconds = n)),
+    key("admin", "otlp_authorization", |c, v| Secret::read(v).map(|secret| c.admin.otlp_authorization = secret)),
     key("tls", "dir", |c, v| v.path_or_empty().map(|path| c.tls.dir = path)),
     key("tls", "cert", |c, v| v.path_or_empty().map(|path| c.tls.cert = path)),
     key("tls", "key", |c, v| v.path_or_empty().map(|path| c.tls.key = path)),

@@ -146,6 +146,29 @@ impl RawValue<'_> {
         all.into_iter().flat_map(lenient::list).map(address).collect()
     }
 
+    /// Names of hosts, in lower case.
+    pub(super) fn host_names(&self) -> Result<Vec<String>, String> {
+        let is_name = |name: &String| name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+        let names = self.list()?;
+        match names.iter().find(|name| !is_name(name)) {
+            Some(name) => {
+                Err(format!("must be names like \"kafka.example.com\", without scheme or port, not {name:?}"))
+            }
+            None => Ok(names.iter().map(|name| name.to_ascii_lowercase()).collect()),
+        }
+    }
+
+    /// A URL of HTTP or HTTPS. The error does not repeat it, since it may hold a password.
+    pub(super) fn url_or_empty(&self) -> Result<Option<String>, String> {
+        let Some(url) = self.text_or_empty()? else { return Ok(None) };
+        let parsed = url.parse::<hyper::Uri>().ok().filter(|it| matches!(it.scheme_str(), Some("http" | "https")));
+        match parsed.as_ref().and_then(hyper::Uri::authority) {
+            None => Err("must be a URL like \"http://collector:4318/v1/metrics\", or empty".to_owned()),
+            Some(host) if host.as_str().contains('@') => Err("must be a URL without a user and password".to_owned()),
+            Some(_) => Ok(Some(url)),
+        }
+    }
+
     pub(super) fn address_or_empty(&self) -> Result<Option<HostPort>, String> {
         if self.as_text().is_some_and(|text| lenient::unquoted(text).is_empty()) {
             Ok(None)

@@ -1,0 +1,84 @@
+//! Lists what a file and an environment set, one key at a time, even if they do not load as a whole.
+
+use toml::de::{DeTable, DeValue};
+
+use super::listener::{self, Listener};
+use super::read::{env_name, full_name};
+use super::value::RawValue;
+use super::{Config, KEYS};
+
+/// One key with its value.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entry {
+    /// Its line in the file, from 1; `None` if a variable sets it.
+    pub line: Option<usize>,
+    /// `section.name`. If it is not known, it may be any text.
+    pub key: String,
+    /// Whether there is such a key.
+    pub is_known: bool,
+    /// Whether the key takes this value.
+    pub is_taken: bool,
+    /// The value. Kinds that no key takes are an empty text.
+    pub value: toml::Value,
+}
+
+/// Returns the entries of a file's text from its top, and then those of the variables whose names begin with `OTTLA_`.
+#[must_use]
+pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<Entry> {
+    let line_of = |position: usize| text.get(..position).map_or(1, |before| before.matches('\n').count() + 1);
+    let (table, errors) = DeTable::parse_recoverable(text);
+    let broken: Vec<usize> = errors.iter().map(|error| line_of(error.span().map_or(0, |span| span.start))).collect();
+    let mut found = Vec::new();
+    flatten("", table.get_ref(), &mut found);
+    found.sort_by_key(|(position, ..)| *position);
+    let of_file = found.into_iter().map(|(position, key, value)| {
+        let (line, taken) = (line_of(position), takes(&key, &RawValue::Toml(value)));
+        let is_taken = taken == Some(true) && !broken.contains(&line);
+        Entry { line: Some(line), key, is_known: taken.is_some(), is_taken, value: plain(value) }
+    });
+    let of_environment = environment.iter().filter(|(name, _)| name.starts_with("OTTLA_")).map(|(name, value)| {
+        let key = KEYS.iter().find(|key| env_name(key) == *name).map_or_else(|| name.clone(), full_name);
+        let taken = takes(&key, &RawValue::Text(value));
+        Entry {
+            line: None,
+            key,
+            is_known: taken.is_some(),
+            is_taken: taken == Some(true),
+            value: value.as_str().into(),
+        }
+    });
+    of_file.chain(of_environment).collect()
+}
+
+/// Adds each value below a table to `found`, with its position and its dotted key.
+fn flatten<'a>(prefix: &str, table: &'a DeTable<'a>, found: &mut Vec<(usize, String, &'a DeValue<'a>)>) {
+    for (name, value) in table {
+        let key = format!("{prefix}{}", name.get_ref());
+        let tables: Vec<&DeTable<'_>> = match value.get_ref() {
+            DeValue::Array(items) => items.iter().filter_map(|item| item.get_ref().as_table()).collect(),
+            other => other.as_table().into_iter().collect(),
+        };
+        tables.iter().for_each(|table| flatten(&format!("{key}."), table, found));
+        if tables.is_empty() {
+            found.push((name.span().start, key, value.get_ref()));
+        }
+    }
+}
+
+/// Whether a key takes a value; `None` if there is no such key.
+fn takes(key: &str, value: &RawValue<'_>) -> Option<bool> {
+    match key.rsplit_once('.')? {
+        (listener::KEY, name) => listener::KEYS.contains(&name).then(|| Listener::blank().set(name, value).is_ok()),
+        _ => KEYS.iter().find(|it| full_name(it) == key).map(|it| (it.set)(&mut Config::default(), value).is_ok()),
+    }
+}
+
+fn plain(value: &DeValue<'_>) -> toml::Value {
+    match value {
+        DeValue::String(text) => text.as_ref().into(),
+        DeValue::Boolean(yes) => (*yes).into(),
+        DeValue::Integer(it) => i64::from_str_radix(it.as_str(), it.radix()).map_or_else(|_| "".into(), Into::into),
+        DeValue::Array(items) => toml::Value::Array(items.iter().map(|item| plain(item.get_ref())).collect()),
+        _ => "".into(),
+    }
+}
