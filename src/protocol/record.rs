@@ -388,6 +388,25 @@ impl BatchBuilder {
     /// # Panics
     /// When a record's field is larger than 2 GiB.
     pub fn push(&mut self, record: &NewRecord<'_>) {
+        self.push_with(record, record.headers.iter().map(|(name, value)| (name.as_bytes(), *value)));
+    }
+
+    /// Adds a record that was read, whose headers' names may be any bytes. Its offset is not used.
+    ///
+    /// # Panics
+    /// When a record's field is larger than 2 GiB.
+    pub fn push_record(&mut self, record: &Record) {
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
+        self.push_with(&NewRecord { timestamp: record.timestamp, key, value, headers: &[] }, headers);
+    }
+
+    /// Adds a record with these headers in the place of its own.
+    fn push_with<'a>(
+        &mut self,
+        record: &NewRecord<'_>,
+        headers: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
+    ) {
         if self.count == 0 {
             self.base_timestamp = record.timestamp;
         }
@@ -398,18 +417,18 @@ impl BatchBuilder {
             + varint_bytes(i64::from(self.count))
             + field_bytes(record.key)
             + field_bytes(record.value)
-            + varint_bytes(length(record.headers.len()))
-            + record.headers.iter().map(|(k, v)| field_bytes(Some(k.as_bytes())) + field_bytes(*v)).sum::<usize>();
+            + varint_bytes(length(headers.len()))
+            + headers.clone().map(|(name, value)| field_bytes(Some(name)) + field_bytes(value)).sum::<usize>();
         put_varint(&mut self.bytes, length(size));
         self.bytes.put_u8(0);
         put_varint(&mut self.bytes, timestamp_delta);
         put_varint(&mut self.bytes, i64::from(self.count));
         put_field(&mut self.bytes, record.key);
         put_field(&mut self.bytes, record.value);
-        put_varint(&mut self.bytes, length(record.headers.len()));
-        for (key, value) in record.headers {
-            put_field(&mut self.bytes, Some(key.as_bytes()));
-            put_field(&mut self.bytes, *value);
+        put_varint(&mut self.bytes, length(headers.len()));
+        for (name, value) in headers {
+            put_field(&mut self.bytes, Some(name));
+            put_field(&mut self.bytes, value);
         }
         self.count += 1;
     }

@@ -7,7 +7,7 @@ use crate::protocol::batch::BatchHeader;
 use crate::protocol::messages::fetch::AbortedTransaction;
 
 /// The aborted transactions that a broker has named beside one partition's batches.
-pub(super) struct Aborted {
+pub(in crate::cli) struct Aborted {
     /// Those that begin behind the batches seen so far, the next one last.
     ahead: Vec<AbortedTransaction>,
     /// The producers of those that have begun, until their markers come.
@@ -15,13 +15,13 @@ pub(super) struct Aborted {
 }
 
 impl Aborted {
-    pub(super) fn new(mut ahead: Vec<AbortedTransaction>) -> Self {
+    pub(in crate::cli) fn new(mut ahead: Vec<AbortedTransaction>) -> Self {
         ahead.sort_unstable_by_key(|it| Reverse(it.first_offset));
         Self { ahead, producers: BTreeSet::new() }
     }
 
     /// Whether the reader passes over this batch. It asks for each batch, in order.
-    pub(super) fn hides(&mut self, batch: &BatchHeader) -> bool {
+    pub(in crate::cli) fn hides(&mut self, batch: &BatchHeader) -> bool {
         while let Some(begun) = self.ahead.pop_if(|it| it.first_offset < batch.next_offset()) {
             self.producers.insert(begun.producer_id);
         }

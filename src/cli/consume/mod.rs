@@ -1,6 +1,6 @@
 //! `ottla consume`: reads partitions by offset, checks the batches, prints the records.
 
-mod aborted;
+pub(super) mod aborted;
 mod args;
 mod member;
 mod output;

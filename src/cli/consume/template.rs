@@ -3,10 +3,12 @@
 use std::io::{self, Write};
 use std::str::FromStr;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde_json::{Value, json};
 
 use crate::cli::escape::escape;
+use crate::cli::record_json::{self, Place};
 use crate::config::lenient;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::Record;
@@ -107,7 +109,10 @@ fn encoding(rest: &mut std::str::Chars<'_>) -> Result<Encoding, String> {
 impl Template {
     pub(super) fn print(&self, out: &mut impl Write, printed: &Printed<'_>) -> io::Result<()> {
         match self {
-            Self::Json => writeln!(out, "{}", as_json(printed)),
+            Self::Json => {
+                let Printed { topic, partition, batch, record, .. } = *printed;
+                record_json::print(out, Place { topic, partition, leader_epoch: batch.leader_epoch }, record)
+            }
             Self::Pieces(pieces) => pieces.iter().try_for_each(|piece| print_piece(out, piece, printed)),
         }
     }
@@ -164,53 +169,14 @@ fn print_bytes(out: &mut impl Write, bytes: Option<&Bytes>, encoding: Encoding) 
     match encoding {
         Encoding::Raw => out.write_all(bytes),
         Encoding::Hex => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
-        Encoding::Base64 => out.write_all(base64(bytes).as_bytes()),
+        Encoding::Base64 => out.write_all(STANDARD.encode(bytes).as_bytes()),
     }
-}
-
-/// Keys and values that are text stand in `key` and `value`; others, in base64, in `key_base64` and `value_base64`.
-fn as_json(printed: &Printed<'_>) -> Value {
-    let record = printed.record;
-    let header = |header: &crate::protocol::record::Header| {
-        let mut object = json!({"name": String::from_utf8_lossy(&header.key)});
-        put(&mut object, "value", header.value.as_ref());
-        object
-    };
-    let mut object = json!({
-        "topic": printed.topic, "partition": printed.partition, "offset": record.offset, "timestamp": record.timestamp,
-        "leader_epoch": printed.batch.leader_epoch, "headers": record.headers.iter().map(header).collect::<Vec<_>>(),
-    });
-    put(&mut object, "key", record.key.as_ref());
-    put(&mut object, "value", record.value.as_ref());
-    object
-}
-
-fn put(object: &mut Value, name: &str, bytes: Option<&Bytes>) {
-    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => object[name] = Value::Null,
-        Some((_, Ok(text))) => object[name] = text.into(),
-        Some((bytes, Err(_))) => object[format!("{name}_base64")] = base64(bytes).into(),
-    }
-}
-
-/// RFC 4648, section 4.
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let mut three = [0; 3];
-        three[..group.len()].copy_from_slice(group);
-        let bits = u32::from_be_bytes([0, three[0], three[1], three[2]]);
-        for (at, shift) in [18, 12, 6, 0].into_iter().enumerate() {
-            let digit = DIGITS[(bits >> shift & 0x3f) as usize];
-            text.push(if at > group.len() { '=' } else { char::from(digit) });
-        }
-    }
-    text
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
     use crate::protocol::compression::Compression;
     use crate::protocol::record::{BatchBuilder, NewRecord, read_records};

@@ -1,7 +1,5 @@
-//! The arguments of `ottla produce`, and the loop from lines to batches.
+//! The arguments of `ottla produce`, and the loop from input to batches.
 
-use std::collections::BTreeMap;
-use std::io::{self, Read};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -9,35 +7,41 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::batcher::Batcher;
+use super::input::{self, Input};
 use super::lines::Lines;
 use super::partitioner::Partitioner;
-use super::sender::{Batch, Sender};
+use super::sender::Sender;
+use super::shape::Shape;
 use super::text::Text;
+use super::times::Times;
 use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_table, seconds, setting};
 use crate::cli::escape::unescape;
 use crate::cli::exit::Exit;
+use crate::cli::progress::Progress;
+use crate::cli::record_json::Given;
 use crate::cli::stop::Stop;
 use crate::cli::value;
 use crate::config::lenient;
 use crate::protocol::compression::Compression;
-use crate::protocol::record::NewRecord;
+use crate::protocol::record::{Header, Record};
 
-/// What is read from standard input at once, and how many such pieces may wait.
-const CHUNK_BYTES: usize = 64 << 10;
-const CHUNKS_WAITING: usize = 8;
 /// After this long without input, the records read so far are sent.
 const LINGER: Duration = Duration::from_millis(5);
 
-/// Write records to a topic, one for each line of standard input.
+/// Write records to a topic, one for each line of standard input, or for each item of JSON or row of CSV.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  echo hello | ottla produce greetings\n  \
 ottla produce orders --key-separator : --compression zstd < orders.txt\n  \
 ottla produce orders -K '\\t' < orders.tsv\n  \
 echo | ottla produce orders --key 4711 --tombstone\n  \
 ottla produce orders --transactional-id import < orders.txt\n  \
-ottla produce orders --header source=import --partition 3 < orders.txt\n\n\
+ottla produce orders --header source=import --partition 3 < orders.txt\n  \
+ottla consume orders --exit-at-end --format json | ottla produce orders-copy --json --keep-partitions\n  \
+ottla produce customers --json-values --key-field id < customers.json\n  \
+ottla produce customers --csv --key-field id --encoding windows-1252 < customers.csv\n\n\
 Records without a key go to one partition after another, a batch each; those with a key go where the Java client sends them.\n\
-Exit codes: 0 all acknowledged, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such topic or partition.")]
+Exit codes: 0 all acknowledged, 1 refused or malformed input, 2 wrong arguments, 3 no broker answered, 4 no such topic or partition.")]
 // Here --key is the records' key, so the certificate's is only --tls-key.
 #[command(mut_arg("tls_key", |argument| argument.alias(None)))]
 pub struct Args {
@@ -87,6 +91,8 @@ pub struct Args {
     format: Format,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    shape: Shape,
 }
 
 /// Runs `ottla produce`.
@@ -99,9 +105,18 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     if args.transactional_id.is_some() && args.acks != -1 {
         return Err(Failure::Usage("--transactional-id needs --acks all".to_owned()));
     }
+    args.shape.check()?;
+    if args.shape.dry_run {
+        return input::preview(&args.shape, args.key.as_deref());
+    }
+    let input = Input::new()?;
     let mut client = args.connect.client().await?;
+    let highest = if args.shape.is_structured() { input.check(&args.shape)? } else { None };
     let topic = client.topic(&args.topic, true).await?;
+    let has_times = args.shape.json && !args.shape.new_timestamps;
+    let times = if has_times { Times::of(&mut client, &args.topic).await } else { Times::default() };
     let partitioner = Partitioner::new(&topic, args.partition)?;
+    highest.map_or(Ok(()), |partition| partitioner.check(&args.topic, partition))?;
     let mut sender = Sender::new(client, topic, args.acks);
     if let Some(id) = &args.transactional_id {
         sender.become_transactional(id, args.transaction_timeout, true).await?;
@@ -109,13 +124,25 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         sender.become_idempotent().await?;
     }
     let keys = separator.map(|separator| Keys { separator, records: 0, with_key: 0 });
-    let mut load = Load { args, keys, partitioner, sender, batches: BTreeMap::new() };
+    let header =
+        |(name, value): &(String, String)| Header { key: name.clone().into(), value: Some(value.clone().into()) };
+    let mut load = Load {
+        args,
+        keys,
+        key: args.key.clone().map(Bytes::from),
+        headers: args.header.iter().map(header).collect(),
+        times,
+        partitioner,
+        batcher: Batcher::new(sender, args.batch_bytes as usize),
+        progress: input.progress("producing"),
+    };
     if args.transactional_id.is_some() {
-        load.transact().await?;
-        return report(args, &load.sender);
+        Box::pin(load.transact()).await?;
+        return report(args, &load.batcher.sender);
     }
-    let result = load.read_all(read_stdin()).await;
-    let report = report(args, &load.sender);
+    let result = Box::pin(load.read_all()).await;
+    load.progress.erase();
+    let report = report(args, &load.batcher.sender);
     result.and(report)
 }
 
@@ -144,13 +171,17 @@ impl Keys {
     }
 }
 
-/// Makes records of lines, and batches of records.
+/// Makes records of the input, and batches of records.
 struct Load<'a> {
     args: &'a Args,
     keys: Option<Keys>,
+    /// What `--key` and `--header` give to every record.
+    key: Option<Bytes>,
+    headers: Vec<Header>,
+    times: Times,
     partitioner: Partitioner,
-    sender: Sender,
-    batches: BTreeMap<i32, Batch>,
+    batcher: Batcher,
+    progress: Progress,
 }
 
 impl Load<'_> {
@@ -160,13 +191,15 @@ impl Load<'_> {
         let mut outcome = tokio::select! {
             biased;
             () = stop.asked() => Err(Failure::Stopped),
-            written = self.read_all(read_stdin()) => written,
+            written = self.read_all() => written,
         };
+        self.progress.erase();
         // Ctrl-C also ends the program before this one in a pipeline, and the end of its output may come first.
         if outcome.is_ok() && timeout(LINGER, stop.asked()).await.is_ok() {
             outcome = Err(Failure::Stopped);
         }
-        let ended = if outcome.is_ok() { self.sender.commit().await } else { self.sender.abort().await };
+        let sender = &mut self.batcher.sender;
+        let ended = if outcome.is_ok() { sender.commit().await } else { sender.abort().await };
         match (&outcome, &ended) {
             (Ok(()), Ok(())) => {}
             (Err(_), Ok(())) => eprintln!("ottla: the transaction is aborted"),
@@ -177,40 +210,76 @@ impl Load<'_> {
             (Ok(()), Err(_)) => eprintln!("ottla: the commit is not confirmed: all records count, or none"),
         }
         if ended.is_ok() {
-            self.sender.wait_for_markers().await;
+            sender.wait_for_markers().await;
         }
         outcome.and(ended.map_err(Failure::from))
     }
 
-    async fn read_all(&mut self, mut input: mpsc::Receiver<io::Result<Bytes>>) -> Result<(), Failure> {
+    async fn read_all(&mut self) -> Result<(), Failure> {
+        if self.args.shape.is_structured() { self.read_records().await } else { self.read_lines().await }
+    }
+
+    /// Returns the next piece of input. If that keeps it waiting, it sends the records that it has.
+    async fn receive<T>(&mut self, input: &mut mpsc::Receiver<T>) -> Result<Option<T>, Failure> {
+        if let Ok(ready) = input.try_recv() {
+            return Ok(Some(ready));
+        }
+        if let Ok(soon) = timeout(LINGER, input.recv()).await {
+            return Ok(soon);
+        }
+        self.flush().await?;
+        Ok(input.recv().await)
+    }
+
+    async fn read_records(&mut self) -> Result<(), Failure> {
+        let mut input = input::records(self.args.shape.clone(), self.progress.clone());
+        while let Some(read) = self.receive(&mut input).await? {
+            let checked = read.and_then(|(line, given)| {
+                given.partition.map_or(Ok(()), |partition| self.partitioner.check(&self.args.topic, partition))?;
+                Ok((line, given))
+            });
+            let (line, given) = match checked {
+                Ok(read) => read,
+                Err(failure) => return self.give_up(failure).await,
+            };
+            if let Some(warning) = given.timestamp.and_then(|time| self.times.warning(line, time, now_ms())) {
+                self.progress.note(&warning);
+            }
+            self.add(given).await?;
+        }
+        self.flush().await
+    }
+
+    /// Writes the records before a mistake in the input, so that the user knows where to go on.
+    async fn give_up(&mut self, failure: Failure) -> Result<(), Failure> {
+        if self.args.transactional_id.is_none() {
+            self.flush().await?;
+            let written = self.batcher.sender.records();
+            self.progress.note(&format!("records written before the mistake: {written}; none behind it"));
+        }
+        Err(failure)
+    }
+
+    async fn read_lines(&mut self) -> Result<(), Failure> {
+        let mut input = input::chunks();
         let mut lines = Lines::default();
         let mut text = (!self.args.raw).then(Text::default);
         let mut content = |line: Bytes, is_ended| match &mut text {
             Some(text) => text.line(line, is_ended),
             None => Ok(line),
         };
-        loop {
-            let chunk = match timeout(LINGER, input.recv()).await {
-                Ok(Some(chunk)) => chunk.map_err(|source| Failure::Io { what: "standard input", source })?,
-                Ok(None) => break,
-                Err(_) => {
-                    self.flush().await?;
-                    match input.recv().await {
-                        Some(chunk) => chunk.map_err(|source| Failure::Io { what: "standard input", source })?,
-                        None => break,
-                    }
-                }
-            };
+        while let Some(chunk) = self.receive(&mut input).await?.transpose()? {
             lines.push(&chunk)?;
             while let Some(line) = lines.next_line() {
-                self.add(&content(line, true)?).await?;
+                self.add_line(&content(line, true)?).await?;
             }
+            self.progress.advance(chunk.len() as u64);
         }
         if let Some(line) = lines.rest() {
-            self.add(&content(line, false)?).await?;
+            self.add_line(&content(line, false)?).await?;
         }
         // The error aborts a transaction, so none of its records stay.
-        let written = if self.args.transactional_id.is_some() { 0 } else { self.sender.records() };
+        let written = if self.args.transactional_id.is_some() { 0 } else { self.batcher.sender.records() };
         let missed = self.keys.as_ref().and_then(|keys| keys.missed(written));
         if missed.is_none() || written > 0 {
             self.flush().await?;
@@ -218,30 +287,34 @@ impl Load<'_> {
         missed.map_or(Ok(()), Err)
     }
 
-    async fn add(&mut self, line: &Bytes) -> Result<(), Failure> {
-        let args = self.args;
-        let (key, value) = match &mut self.keys {
-            Some(keys) => keys.split(line),
-            None => (args.key.as_deref().map(str::as_bytes), &line[..]),
-        };
-        let value = Some(value).filter(|value| !(args.tombstone && value.is_empty()));
-        let headers: Vec<_> = args.header.iter().map(|(name, v)| (name.as_str(), Some(v.as_bytes()))).collect();
-        let record = NewRecord { timestamp: now_ms(), key, value, headers: &headers };
-        let partition = self.partitioner.partition(key);
-        let batch = self.batches.entry(partition).or_insert_with(|| self.sender.batch(partition, args.compression));
-        batch.push(&record);
-        match batch.size_bytes() >= args.batch_bytes as usize {
+    async fn add_line(&mut self, line: &Bytes) -> Result<(), Failure> {
+        let (key, value) = self.keys.as_mut().map_or((None, &line[..]), |keys| keys.split(line));
+        let value = Some(value).filter(|value| !(self.args.tombstone && value.is_empty()));
+        let [key, value] = [key, value].map(|part| part.map(|part| line.slice_ref(part)));
+        self.add(Given { key, value, ..Given::default() }).await
+    }
+
+    async fn add(&mut self, given: Given) -> Result<(), Failure> {
+        let Given { partition, timestamp, key, value, mut headers, .. } = given;
+        headers.extend_from_slice(&self.headers);
+        let (timestamp, key) = (timestamp.unwrap_or_else(now_ms), key.or_else(|| self.key.clone()));
+        let record = Record { offset: 0, timestamp, key, value, headers };
+        let partition = partition.unwrap_or_else(|| self.partitioner.partition(record.key.as_deref()));
+        if !self.batcher.fits(partition, self.args.compression, &record) {
+            self.flush().await?;
+        }
+        match self.batcher.push(partition, self.args.compression, &record) {
             true => self.flush().await,
             false => Ok(()),
         }
     }
 
     async fn flush(&mut self) -> Result<(), Failure> {
-        if self.batches.is_empty() {
+        if self.batcher.is_empty() {
             return Ok(());
         }
         self.partitioner.turn();
-        Ok(self.sender.send(std::mem::take(&mut self.batches)).await?)
+        Ok(self.batcher.flush().await?)
     }
 }
 
@@ -280,28 +353,6 @@ fn separator(text: &str) -> Result<Vec<u8>, Failure> {
 fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
     let at = line.windows(separator.len()).position(|window| window == separator);
     at.map_or((None, line), |at| (Some(&line[..at]), &line[at + separator.len()..]))
-}
-
-/// Reads standard input on a thread that ends with the process: a read from a terminal cannot be cancelled.
-fn read_stdin() -> mpsc::Receiver<io::Result<Bytes>> {
-    let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
-    std::thread::spawn(move || {
-        let mut stdin = io::stdin().lock();
-        let mut buffer = vec![0; CHUNK_BYTES];
-        loop {
-            let chunk = match stdin.read(&mut buffer) {
-                Ok(0) => return,
-                Ok(read) => Ok(Bytes::copy_from_slice(&buffer[..read])),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) => Err(error),
-            };
-            let failed = chunk.is_err();
-            if sender.blocking_send(chunk).is_err() || failed {
-                return;
-            }
-        }
-    });
-    receiver
 }
 
 pub(in crate::cli) fn now_ms() -> i64 {

@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::cli::connect::Failure;
 
 /// The longest line that is read; brokers take far less.
-const LINE_MAX_BYTES: usize = 128 << 20;
+pub(super) const LINE_MAX_BYTES: usize = 128 << 20;
 
 /// Bytes that have been read, and not yet taken as lines.
 #[derive(Debug, Default)]

@@ -1,11 +1,22 @@
-//! `ottla produce`: a record for each line of standard input.
+//! `ottla produce`: records from standard input, which is plain lines, JSON or CSV.
 
+mod batcher;
 mod command;
+mod csv_rows;
+mod csv_table;
+mod input;
+mod json_key;
+mod json_values;
 mod lines;
 mod partitioner;
 mod sender;
+mod shape;
+mod structured;
 mod text;
+mod times;
 
+pub(super) use batcher::{Batcher, record_bytes};
 pub use command::{Args, run};
 pub(super) use command::{acks, now_ms};
+pub(super) use partitioner::Partitioner;
 pub(super) use sender::Sender;

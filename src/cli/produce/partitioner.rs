@@ -4,14 +4,14 @@ use crate::cli::client::ClientError;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
 #[derive(Debug)]
-pub(super) struct Partitioner {
+pub(in crate::cli) struct Partitioner {
     count: usize,
     fixed: Option<i32>,
     next: usize,
 }
 
 impl Partitioner {
-    pub(super) fn new(topic: &MetadataResponseTopic, fixed: Option<i32>) -> Result<Self, ClientError> {
+    pub(in crate::cli) fn new(topic: &MetadataResponseTopic, fixed: Option<i32>) -> Result<Self, ClientError> {
         let count = topic.partitions.len();
         match fixed {
             Some(partition) if !topic.partitions.iter().any(|p| p.partition_index == partition) => {
@@ -22,15 +22,23 @@ impl Partitioner {
         }
     }
 
+    /// Refuses a partition that a record names and the topic lacks.
+    pub(super) fn check(&self, topic: &str, partition: i32) -> Result<(), ClientError> {
+        match usize::try_from(partition).is_ok_and(|index| index < self.count) {
+            true => Ok(()),
+            false => Err(ClientError::NoPartition { topic: topic.to_owned(), partition, count: self.count }),
+        }
+    }
+
     /// The partition of a record with that key.
-    pub(super) fn partition(&self, key: Option<&[u8]>) -> i32 {
+    pub(in crate::cli) fn partition(&self, key: Option<&[u8]>) -> i32 {
         let of_key = |key| murmur2(key) as usize & 0x7fff_ffff;
         let index = key.map_or(self.next, of_key) % self.count.max(1);
         self.fixed.unwrap_or_else(|| i32::try_from(index).expect("a partition count of the protocol"))
     }
 
     /// Sends records without a key to the next partition from now on.
-    pub(super) fn turn(&mut self) {
+    pub(in crate::cli) fn turn(&mut self) {
         self.next = (self.next + 1) % self.count.max(1);
     }
 }

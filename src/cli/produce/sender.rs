@@ -14,7 +14,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::messages::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
 use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest};
-use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
+use crate::protocol::record::{BatchBuilder, NewRecord, Producer, Record};
 use crate::protocol::value::Records;
 
 #[derive(Debug)]
@@ -25,6 +25,10 @@ impl Batch {
         self.0.push(record);
     }
 
+    pub(super) fn push_record(&mut self, record: &Record) {
+        self.0.push_record(record);
+    }
+
     pub(in crate::cli) fn size_bytes(&self) -> usize {
         self.0.size_bytes()
     }
@@ -32,10 +36,10 @@ impl Batch {
 
 /// What one partition has acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Written {
+pub(in crate::cli) struct Written {
     pub(super) records: i64,
     /// `None` if the broker did not say (no acknowledgements).
-    pub(super) first_offset: Option<i64>,
+    pub(in crate::cli) first_offset: Option<i64>,
     pub(super) last_offset: Option<i64>,
 }
 
@@ -64,8 +68,12 @@ impl Sender {
         Self { client, topic, name, acks, producer: None, transactor: None, sequences, written }
     }
 
+    pub(in crate::cli) fn into_client(self) -> Client {
+        self.client
+    }
+
     /// Gets a producer id, so that the broker writes a retried batch only once.
-    pub(super) async fn become_idempotent(&mut self) -> Result<(), ClientError> {
+    pub(in crate::cli) async fn become_idempotent(&mut self) -> Result<(), ClientError> {
         let request = InitProducerIdRequest {
             producer_id: -1,
             producer_epoch: -1,
@@ -136,7 +144,7 @@ impl Sender {
     }
 
     /// What has been acknowledged, by partition.
-    pub(super) fn written(&self) -> &BTreeMap<i32, Written> {
+    pub(in crate::cli) fn written(&self) -> &BTreeMap<i32, Written> {
         &self.written
     }
 

@@ -1,15 +1,15 @@
 //! `ottla topic alter`.
 
-use super::compaction::TOPIC_RESOURCE;
 use super::outcome::{Outcome, check};
+use crate::cli::client::TOPIC_RESOURCE;
 use crate::cli::connect::{Connect, Failure, config};
 use crate::cli::value;
 use crate::protocol::messages::IncrementalAlterConfigsRequest;
 use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
 /// The operations of KIP-339, by their numbers.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub(super) const SET: i8 = 0;
+pub(super) const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 

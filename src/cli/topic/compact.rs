@@ -3,9 +3,9 @@
 use serde_json::json;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::compaction::{self, Statuses, TOPIC_RESOURCE};
+use super::compaction::{self, Statuses};
 use super::outcome::{Outcome, check};
-use crate::cli::client::Client;
+use crate::cli::client::{Client, TOPIC_RESOURCE};
 use crate::cli::connect::{Connect, Failure, Format, print_json};
 use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;

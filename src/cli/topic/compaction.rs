@@ -3,15 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::cli::client::{Client, ClientError};
+use crate::cli::client::{Client, ClientError, TOPIC_RESOURCE};
 use crate::cli::connect::{Failure, print_table};
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs::DescribeConfigsResource;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::server::handlers::compaction::{CompactionStatus, STATUS};
-
-/// The Kafka protocol's number for topics, among the resources that have configs.
-pub(super) const TOPIC_RESOURCE: i8 = 2;
 
 /// By partition.
 pub(super) type Statuses = BTreeMap<i32, CompactionStatus>;

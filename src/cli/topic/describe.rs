@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::compaction::{self, Statuses, TOPIC_RESOURCE};
+use super::compaction::{self, Statuses};
 use super::list::replicas;
-use crate::cli::client::{Client, ClientError, Found, OffsetSpec};
+use crate::cli::client::{Client, ClientError, Found, OffsetSpec, SOURCE_TOPIC};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use crate::cli::value;
-use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
+use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use crate::protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 
 /// The sources that DescribeConfigs names (KIP-226), by their numbers.
@@ -22,7 +21,6 @@ const SOURCES: [(i8, &str); 6] = [
     (5, "default"),
     (6, "dynamic-broker-logger"),
 ];
-const SOURCE_TOPIC: i8 = 1;
 
 /// The prefix of topic configs that only Ottla's brokers have.
 const OWN_PREFIX: &str = "ottla.";
@@ -79,24 +77,7 @@ async fn describe(client: &mut Client, name: &str) -> Result<Described, ClientEr
     let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
     let start = client.list_offsets(&topic, &partitions, OffsetSpec::Start).await?;
     let end = client.list_offsets(&topic, &partitions, OffsetSpec::End).await?;
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: name.into(),
-            configuration_keys: None,
-        }],
-        ..DescribeConfigsRequest::default()
-    };
-    let response = client.ask(&request).await?;
-    let mut configs = Vec::new();
-    for result in response.results {
-        if result.error_code.is_error() {
-            let what = format!("DescribeConfigs of topic {name}");
-            return Err(client.any().await?.refused(&what, result.error_code, result.error_message.as_deref()));
-        }
-        configs.extend(result.configs);
-    }
-    configs.sort_by(|a, b| a.name.cmp(&b.name));
+    let configs = client.topic_configs(None, name).await?;
     let compaction = compaction::ask(client, &topic).await?;
     Ok(Described { topic, start, end, configs, compaction })
 }

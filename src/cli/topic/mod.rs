@@ -2,13 +2,18 @@
 
 mod add_partitions;
 mod alter;
+mod archive;
 mod compact;
 mod compaction;
 mod create;
 mod delete;
 mod describe;
+mod export;
+mod import;
 mod list;
 pub(super) mod outcome;
+mod patiently;
+mod scan;
 mod trim;
 
 pub(super) use delete::delete as delete_topics;
@@ -18,7 +23,7 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// Create, look at, change and delete topics.
+/// Create, look at, change, delete, export and import topics.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such topic or partition."
@@ -38,6 +43,8 @@ enum Command {
     AddPartitions(add_partitions::Args),
     Trim(trim::Args),
     Compact(compact::Args),
+    Export(export::Args),
+    Import(import::Args),
 }
 
 /// Runs `ottla topic ...`.
@@ -52,6 +59,8 @@ pub fn run(args: &Args) -> Exit {
             Command::AddPartitions(args) => add_partitions::run(args).await,
             Command::Trim(args) => trim::run(args).await,
             Command::Compact(args) => compact::run(args).await,
+            Command::Export(args) => Box::pin(export::run(args)).await,
+            Command::Import(args) => Box::pin(import::run(args)).await,
         }
     })
 }

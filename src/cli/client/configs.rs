@@ -1,0 +1,47 @@
+//! Asks for a topic's configs.
+
+use super::cluster::Client;
+use super::error::ClientError;
+use crate::protocol::messages::DescribeConfigsRequest;
+use crate::protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
+
+/// The Kafka protocol's number for topics, among the resources that have configs.
+pub const TOPIC_RESOURCE: i8 = 2;
+/// The source of a config that is set on the topic itself (KIP-226).
+pub const SOURCE_TOPIC: i8 = 1;
+
+impl Client {
+    /// Returns all configs that hold for a topic, by name, as that broker knows them, or any broker.
+    ///
+    /// # Errors
+    /// If the broker does not answer or refuses.
+    pub async fn topic_configs(
+        &mut self,
+        broker: Option<i32>,
+        name: &str,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: name.into(),
+                configuration_keys: None,
+            }],
+            ..DescribeConfigsRequest::default()
+        };
+        let timeout = self.timeout();
+        let connection = match broker {
+            Some(id) => self.broker(id).await?,
+            None => self.any().await?,
+        };
+        let mut configs = Vec::new();
+        for result in connection.call(&request, timeout).await?.results {
+            if result.error_code.is_error() {
+                let what = format!("DescribeConfigs of topic {name}");
+                return Err(connection.refused(&what, result.error_code, result.error_message.as_deref()));
+            }
+            configs.extend(result.configs);
+        }
+        configs.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(configs)
+    }
+}

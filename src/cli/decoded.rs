@@ -1,0 +1,207 @@
+//! Reads a stream of text as UTF-8, and knows the line that it has come to.
+//!
+//! A byte-order mark names the encoding, or else the user does, or else it is UTF-8. Nothing is guessed or replaced:
+//! the text before a byte that is not valid is handed out, and then comes an error.
+
+use std::io::{self, Read};
+
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// How files begin that users take for text, and what to do with them.
+const NO_TEXT: [(&[u8], &str); 6] = [
+    (b"PK\x03\x04", "this is a zip file, perhaps a workbook (.xlsx, .ods): unpack it, or save it as CSV"),
+    (b"\xd0\xcf\x11\xe0", "this is a workbook (.xls): save it as CSV"),
+    (b"\x1f\x8b", "this is compressed: unpack it with gzip -d"),
+    (b"\x28\xb5\x2f\xfd", "this is compressed: unpack it with zstd -d"),
+    (b"\xff\xfe\0\0", "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8"),
+    (b"\0\0\xfe\xff", "this is UTF-32: convert it with iconv -f UTF-32 -t UTF-8"),
+];
+const MAGIC_BYTES: usize = 4;
+
+/// Errors begin with their line.
+pub(super) struct Decoded<R> {
+    input: R,
+    named: &'static Encoding,
+    /// What the user can do about bytes that are not valid.
+    advice: &'static str,
+    /// `None` until the first bytes are there.
+    decoder: Option<Decoder>,
+    is_ascii_so_far: bool,
+    raw: Vec<u8>,
+    text: Vec<u8>,
+    taken: usize,
+    /// What follows `text`, if no more text does: the end, or a problem.
+    end: Option<Result<(), String>>,
+    line: u64,
+    column: u64,
+    is_after_cr: bool,
+}
+
+impl<R: Read> Decoded<R> {
+    pub(super) fn new(input: R, named: Option<&'static Encoding>, advice: &'static str) -> Self {
+        Self {
+            input,
+            named: named.unwrap_or(UTF_8),
+            advice,
+            decoder: None,
+            is_ascii_so_far: true,
+            raw: vec![0; CHUNK_BYTES],
+            text: Vec::new(),
+            taken: 0,
+            end: None,
+            line: 1,
+            column: 0,
+            is_after_cr: false,
+        }
+    }
+
+    /// The line of the next byte, from 1. LF, CR LF and CR each end one.
+    pub(super) fn line(&self) -> u64 {
+        self.line
+    }
+
+    /// How many characters of that line have been consumed.
+    pub(super) fn column(&self) -> u64 {
+        self.column
+    }
+
+    /// Returns text that has not been consumed; none at the end.
+    pub(super) fn fill(&mut self) -> Result<&[u8], String> {
+        while self.taken == self.text.len() {
+            match &self.end {
+                Some(Ok(())) => break,
+                Some(Err(problem)) => return Err(format!("line {}: {problem}", self.line)),
+                None => {
+                    if let Err(problem) = self.decode_more() {
+                        self.end = Some(Err(problem));
+                    }
+                }
+            }
+        }
+        Ok(&self.text[self.taken..])
+    }
+
+    /// Returns the next byte, and leaves it.
+    pub(super) fn peek(&mut self) -> Result<Option<u8>, String> {
+        Ok(self.fill()?.first().copied())
+    }
+
+    /// Passes over bytes that [`Decoded::fill`] has returned.
+    pub(super) fn consume(&mut self, bytes: usize) {
+        for byte in &self.text[self.taken..self.taken + bytes] {
+            match byte {
+                b'\n' if self.is_after_cr => {}
+                b'\n' | b'\r' => (self.line, self.column) = (self.line + 1, 0),
+                0x80..=0xbf => {}
+                _ => self.column += 1,
+            }
+            self.is_after_cr = *byte == b'\r';
+        }
+        self.taken += bytes;
+    }
+
+    /// Appends the next line with its end. Returns false if there is none, and an error if `out` would outgrow `max`.
+    pub(super) fn read_line(&mut self, out: &mut Vec<u8>, max: usize) -> Result<bool, String> {
+        let (before, line) = (out.len(), self.line);
+        loop {
+            let text = self.fill()?;
+            let end = text.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+            let length = end.map_or(text.len(), |end| end + 1);
+            if out.len() + length > max {
+                return Err(format!("line {line}: more than {max} bytes belong together"));
+            }
+            out.extend_from_slice(&text[..length]);
+            self.consume(length);
+            // If a problem follows a CR, it belongs to the next line.
+            if end.is_some() && self.is_after_cr && self.peek() == Ok(Some(b'\n')) {
+                out.push(b'\n');
+                self.consume(1);
+            }
+            if end.is_some() || length == 0 {
+                return Ok(out.len() > before);
+            }
+        }
+    }
+
+    fn decode_more(&mut self) -> Result<(), String> {
+        self.text.clear();
+        self.taken = 0;
+        let length = self.read_raw().map_err(|error| error.to_string())?;
+        let raw = &self.raw[..length];
+        if self.decoder.is_none()
+            && let Some((_, what)) = NO_TEXT.iter().find(|(magic, _)| raw.starts_with(magic))
+        {
+            return Err((*what).to_owned());
+        }
+        let marked = || Encoding::for_bom(raw).map_or(self.named, |(encoding, _)| encoding);
+        let decoder = self.decoder.get_or_insert_with(|| marked().new_decoder_with_bom_removal());
+        let encoding = decoder.encoding();
+        // Such an encoding takes almost any bytes, and would make two wrong letters of each one of UTF-8.
+        if encoding.is_single_byte() && self.is_ascii_so_far && !raw.is_ascii() {
+            self.is_ascii_so_far = false;
+            if is_utf_8(raw) {
+                return Err(format!("the text is UTF-8, not {}: leave out --encoding", encoding.name()));
+            }
+        }
+        self.text.resize(decoder.max_utf8_buffer_length_without_replacement(length).expect("a chunk is small"), 0);
+        let (result, read, written) = decoder.decode_to_utf8_without_replacement(raw, &mut self.text, length == 0);
+        self.text.truncate(written);
+        if let Some((at, what)) = first_stray(&self.text, encoding) {
+            self.text.truncate(at);
+            return Err(format!("{what}: {}", self.advice));
+        }
+        if let DecoderResult::Malformed(bad, behind) = result {
+            let first = read.checked_sub(usize::from(bad + behind)).and_then(|at| raw.get(at));
+            let what = first.map_or_else(|| "a character".to_owned(), |byte| format!("byte 0x{byte:02X}"));
+            return Err(format!("{what} is not valid in {}: {}", encoding.name(), self.advice));
+        }
+        self.end = (length == 0).then_some(Ok(()));
+        Ok(())
+    }
+
+    /// Reads what is there; at the beginning enough to see a mark, unless a line ends before that.
+    fn read_raw(&mut self) -> io::Result<usize> {
+        let mut length = 0;
+        loop {
+            match self.input.read(&mut self.raw[length..]) {
+                Ok(0) => return Ok(length),
+                Ok(read) => length += read,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(error),
+            }
+            if self.decoder.is_some() || length >= MAGIC_BYTES || self.raw[..length].contains(&b'\n') {
+                return Ok(length);
+            }
+        }
+    }
+}
+
+/// Whether a chunk is UTF-8 with more than ASCII in it. It may end inside a character.
+fn is_utf_8(raw: &[u8]) -> bool {
+    match std::str::from_utf8(raw) {
+        Ok(text) => !text.is_ascii(),
+        Err(error) => error.error_len().is_none() && !raw[..error.valid_up_to()].is_ascii(),
+    }
+}
+
+/// Finds a character that the decoder takes, but that only comes of a wrong encoding.
+fn first_stray(text: &[u8], encoding: &'static Encoding) -> Option<(usize, String)> {
+    if text.contains(&0) {
+        let at = text.iter().position(|byte| *byte == 0)?;
+        return Some((at, "a byte is 0, as in UTF-16 without a byte-order mark".to_owned()));
+    }
+    if !encoding.is_single_byte() {
+        return None;
+    }
+    // The decoders make control characters of the bytes for which a code page has no letter.
+    let at = text.windows(2).position(|pair| matches!(pair, [0xc2, 0x80..=0x9f]))?;
+    Some((at, format!("byte 0x{:02X} is not valid in {}", text[at + 1], encoding.name())))
+}
+
+/// A line without its end.
+pub(super) fn without_end(line: &[u8]) -> &[u8] {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line)
+}

@@ -1,0 +1,139 @@
+//! Cuts text into rows and cells by RFC 4180, with any line ends.
+//!
+//! The `csv` crate does not serve here, because it accepts all input: a quote that is never closed swallows the rows
+//! behind it, without an error and without a limit.
+
+use std::io::Read;
+
+use super::lines::LINE_MAX_BYTES;
+use crate::cli::decoded::{Decoded, without_end};
+
+/// Far more than spreadsheets and databases have. A cell takes memory even if it is empty.
+const CELLS_MAX: usize = 100_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Row {
+    /// The line in which it begins.
+    pub(super) line: u64,
+    pub(super) cells: Vec<String>,
+    /// The different separators that stand between its cells.
+    pub(super) separators: Vec<u8>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Plain,
+    /// Inside quotes that were opened in this line.
+    Quoted(u64),
+    Closed,
+}
+
+pub(super) struct Rows<R> {
+    text: Decoded<R>,
+    /// Whether spaces around a cell, outside its quotes, are dropped.
+    trims: bool,
+    /// The lines of the next row that have been read, and the number of the first.
+    lines: Vec<u8>,
+    line: u64,
+}
+
+impl<R: Read> Rows<R> {
+    pub(super) fn new(text: Decoded<R>, trims: bool) -> Self {
+        Self { text, trims, lines: Vec::new(), line: 0 }
+    }
+
+    /// Passes over one line, whatever it holds. Returns false at the end.
+    pub(super) fn skip_line(&mut self) -> Result<bool, String> {
+        let is_there = !self.lines.is_empty() || self.text.read_line(&mut self.lines, LINE_MAX_BYTES)?;
+        self.lines.clear();
+        Ok(is_there)
+    }
+
+    /// Returns the next line that is not blank, and leaves it.
+    pub(super) fn peek_line(&mut self) -> Result<Option<&[u8]>, String> {
+        while self.lines.iter().all(|byte| b" \r\n".contains(byte)) {
+            self.lines.clear();
+            self.line = self.text.line();
+            if !self.text.read_line(&mut self.lines, LINE_MAX_BYTES)? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(without_end(&self.lines)))
+    }
+
+    /// Returns the next row. Each of `separators` ends a cell.
+    pub(super) fn next(&mut self, separators: &[u8]) -> Result<Option<Row>, String> {
+        if self.peek_line()?.is_none() {
+            return Ok(None);
+        }
+        let mut row = Row { line: self.line, ..Row::default() };
+        let (mut cell, mut state, mut at, mut line) = (Vec::new(), State::Plain, 0, self.line);
+        loop {
+            let byte = self.lines.get(at).copied();
+            at += 1;
+            match (state, byte) {
+                (State::Quoted(opened), None) => {
+                    (at, line) = (at - 1, self.text.line());
+                    self.read_on(opened)?;
+                }
+                (State::Quoted(_), Some(b'"')) if self.lines.get(at) == Some(&b'"') => {
+                    cell.push(b'"');
+                    at += 1;
+                }
+                (State::Quoted(_), Some(b'"')) => state = State::Closed,
+                (State::Quoted(_), Some(byte)) => cell.push(byte),
+                (_, None | Some(b'\r' | b'\n')) => break,
+                (_, Some(byte)) if separators.contains(&byte) => {
+                    self.add(&mut row, std::mem::take(&mut cell), state)?;
+                    state = State::Plain;
+                    if !row.separators.contains(&byte) {
+                        row.separators.push(byte);
+                    }
+                }
+                (State::Closed, Some(b' ')) if self.trims => {}
+                (State::Closed, Some(byte)) => return Err(after_quote(&row, line, byte)),
+                (State::Plain, Some(b'"')) if cell.iter().rev().all(|byte| *byte == b' ') => {
+                    if !cell.is_empty() && !self.trims {
+                        let number = row.cells.len() + 1;
+                        return Err(format!("line {line}: cell {number} has a space before its quote: give --trim"));
+                    }
+                    cell.clear();
+                    state = State::Quoted(line);
+                }
+                (State::Plain, Some(byte)) => cell.push(byte),
+            }
+        }
+        self.add(&mut row, cell, state)?;
+        self.lines.clear();
+        Ok(Some(row))
+    }
+
+    /// Reads the next line of a quoted cell.
+    fn read_on(&mut self, opened: u64) -> Result<(), String> {
+        match self.text.read_line(&mut self.lines, LINE_MAX_BYTES) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(format!("line {opened}: a quote is opened and never closed")),
+            Err(problem) => Err(format!("{problem} (inside a quote that is opened in line {opened})")),
+        }
+    }
+
+    fn add(&self, row: &mut Row, cell: Vec<u8>, state: State) -> Result<(), String> {
+        if row.cells.len() == CELLS_MAX {
+            return Err(format!("line {}: a row has more than {CELLS_MAX} cells", row.line));
+        }
+        let cell = String::from_utf8(cell).expect("UTF-8 that is cut at ASCII");
+        row.cells.push(if self.trims && state == State::Plain { cell.trim().to_owned() } else { cell });
+        Ok(())
+    }
+}
+
+fn after_quote(row: &Row, line: u64, byte: u8) -> String {
+    let advice = match byte {
+        b' ' => "a quote inside quotes is written twice, and --trim drops spaces around cells",
+        b',' | b';' | b'\t' | b'|' => "it is not the separator of this input",
+        _ => "a quote inside quotes is written twice",
+    };
+    let begun = if line == row.line { String::new() } else { format!(" of the row that begins in line {}", row.line) };
+    let (byte, number) = (byte.escape_ascii(), row.cells.len() + 1);
+    format!("line {line}: `{byte}` follows the closing quote of cell {number}{begun}: {advice}")
+}

@@ -1,0 +1,104 @@
+//! Reads standard input on a thread that ends with the process: a read from a terminal cannot be cancelled.
+
+use std::io::{self, BufWriter, IsTerminal, Read, Write};
+
+use bytes::Bytes;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::shape::Shape;
+use super::structured;
+use crate::cli::connect::Failure;
+use crate::cli::input_file::{InputFile, stdin};
+use crate::cli::progress::Progress;
+use crate::cli::record_json::Given;
+
+/// What is read from standard input at once, and how many such pieces may wait.
+const CHUNK_BYTES: usize = 64 << 10;
+const CHUNKS_WAITING: usize = 8;
+const RECORDS_WAITING: usize = 256;
+
+pub(super) struct Input {
+    /// `None` if standard input is no regular file.
+    file: Option<InputFile>,
+}
+
+impl Input {
+    pub(super) fn new() -> Result<Self, Failure> {
+        Ok(Self { file: stdin().and_then(|file| InputFile::of(&file)).map_err(unreadable)? })
+    }
+
+    /// Counts the bytes of standard input, unless the user types them.
+    pub(super) fn progress(&self, what: &str) -> Progress {
+        match io::stdin().is_terminal() {
+            true => Progress::hidden(),
+            false => Progress::bytes(what, self.file.as_ref().map(InputFile::bytes)),
+        }
+    }
+
+    /// Reads a file through, so that a mistake in it is found before any record is written. A pipe cannot be read
+    /// twice. Returns the highest partition that a record asks for.
+    pub(super) fn check(&self, shape: &Shape) -> Result<Option<i32>, Failure> {
+        let Some(file) = &self.file else { return Ok(None) };
+        let mut highest = None;
+        let input = self.progress("checking").reading(file.rewound().map_err(unreadable)?);
+        structured::read(input, shape, |_, record| {
+            highest = highest.max(record.partition);
+            Ok(())
+        })?;
+        file.rewound().map_err(unreadable)?;
+        Ok(highest)
+    }
+}
+
+fn unreadable(source: io::Error) -> Failure {
+    Failure::Io { what: "standard input", source }
+}
+
+/// Returns the bytes as they come.
+pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
+    let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
+    std::thread::spawn(move || {
+        let mut stdin = io::stdin().lock();
+        let mut buffer = vec![0; CHUNK_BYTES];
+        loop {
+            let chunk = match stdin.read(&mut buffer) {
+                Ok(0) => return,
+                Ok(read) => Ok(Bytes::copy_from_slice(&buffer[..read])),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => Err(unreadable(error)),
+            };
+            let failed = chunk.is_err();
+            if sender.blocking_send(chunk).is_err() || failed {
+                return;
+            }
+        }
+    });
+    receiver
+}
+
+/// Returns the records of JSON or CSV as they come, each with its line.
+pub(super) fn records(shape: Shape, progress: Progress) -> mpsc::Receiver<Result<(u64, Given), Failure>> {
+    let (sender, receiver) = mpsc::channel(RECORDS_WAITING);
+    std::thread::spawn(move || {
+        let send = |line, record| sender.blocking_send(Ok((line, record))).map_err(|_| Failure::Stopped);
+        match structured::read(progress.reading(io::stdin().lock()), &shape, send) {
+            Ok(notes) => notes.iter().for_each(|note| progress.note(note)),
+            // The receiver is gone if the command has failed for a reason of its own.
+            Err(failure) => drop(sender.blocking_send(Err(failure))),
+        }
+    });
+    receiver
+}
+
+/// Prints the key and value of each record, for `--dry-run`. `key` is for records without one.
+pub(super) fn preview(shape: &Shape, key: Option<&str>) -> Result<(), Failure> {
+    let mut out = BufWriter::new(io::stdout().lock());
+    let notes = structured::read(io::stdin().lock(), shape, |_, record| {
+        let [own, value] = [&record.key, &record.value].map(|bytes| bytes.as_deref().map(String::from_utf8_lossy));
+        writeln!(out, "{}", json!({"key": own.as_deref().or(key), "value": value})).map_err(Failure::stdout)
+    });
+    out.flush().map_err(Failure::stdout)?;
+    notes?.iter().for_each(|note| eprintln!("ottla: {note}"));
+    Ok(())
+}

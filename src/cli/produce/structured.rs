@@ -1,0 +1,93 @@
+//! Makes records of JSON or CSV, as the arguments say.
+
+use std::io::Read;
+
+use super::csv_table::Table;
+use super::json_key;
+use super::json_values::{JsonValues, compact};
+use super::shape::Shape;
+use crate::cli::connect::Failure;
+use crate::cli::decoded::Decoded;
+use crate::cli::record_json::{self, Given};
+
+const ENCODING: &str = "name the input's encoding, like --encoding windows-1252 or --encoding utf-16le";
+const OWN_JSON: &str = "--json takes what `ottla consume --format json` prints, and --json-values any other JSON";
+
+/// Hands each record to `take`, with its line, until that fails. Returns what the user should know about the input.
+pub(super) fn read(
+    input: impl Read,
+    shape: &Shape,
+    mut take: impl FnMut(u64, Given) -> Result<(), Failure>,
+) -> Result<Vec<String>, Failure> {
+    let text = Decoded::new(input, shape.encoding, ENCODING);
+    let (mut records, mut without_key) = (0_u64, 0_u64);
+    let mut count = |line, record: Given| {
+        records += 1;
+        without_key += u64::from(record.key.is_none());
+        take(line, record)
+    };
+    let mut notes = if shape.csv { csv(text, shape, &mut count)? } else { json(text, shape, &mut count)? };
+    if records == 0 {
+        notes.push("the input has no records".to_owned());
+    }
+    if let Some(field) = shape.key_field.as_ref().filter(|_| without_key > 0) {
+        notes.push(format!("records that get no key, because `{field}` is empty: {without_key} of {records}"));
+    }
+    Ok(notes)
+}
+
+fn wrong(problem: String) -> Failure {
+    Failure::Data { what: "standard input".to_owned(), problem }
+}
+
+fn csv(
+    text: Decoded<impl Read>,
+    shape: &Shape,
+    take: &mut impl FnMut(u64, Given) -> Result<(), Failure>,
+) -> Result<Vec<String>, Failure> {
+    let Some(mut table) = Table::open(text, shape).map_err(wrong)? else { return Ok(Vec::new()) };
+    while let Some((line, record)) = table.next().map_err(wrong)? {
+        take(line, record)?;
+    }
+    Ok(table.take_notes())
+}
+
+fn json(
+    text: Decoded<impl Read>,
+    shape: &Shape,
+    take: &mut impl FnMut(u64, Given) -> Result<(), Failure>,
+) -> Result<Vec<String>, Failure> {
+    let mut values = JsonValues::new(text);
+    let (mut number, mut note) = (0_u64, None);
+    while let Some((line, json)) = values.next().map_err(wrong)? {
+        number += 1;
+        let record = if shape.json { consumed(&json, shape) } else { own(json, shape) };
+        let element = || if values.is_array() { format!(", element {number}") } else { String::new() };
+        let record = record.map_err(|problem| wrong(format!("line {line}{}: {problem}", element())))?;
+        note = if number == 1 && shape.json_values && !values.is_array() { likely_meant(&record) } else { None };
+        take(line, record)?;
+    }
+    Ok(note.map(str::to_owned).into_iter().collect())
+}
+
+fn consumed(json: &[u8], shape: &Shape) -> Result<Given, String> {
+    let mut record = record_json::parse(json).map_err(|problem| format!("{problem}; {OWN_JSON}"))?;
+    if shape.keep_partitions && record.partition.is_none() {
+        return Err("`partition` is missing, which --keep-partitions needs".to_owned());
+    }
+    record.partition = record.partition.filter(|_| shape.keep_partitions);
+    record.timestamp = record.timestamp.filter(|_| !shape.new_timestamps);
+    Ok(record)
+}
+
+fn own(mut json: Vec<u8>, shape: &Shape) -> Result<Given, String> {
+    compact(&mut json);
+    let key = shape.key_field.as_ref().map(|field| json_key::key(&json, field)).transpose()?.flatten();
+    Ok(Given { key, value: Some(json.into()), ..Given::default() })
+}
+
+/// Returns a note for input that is one object around a list of objects, as web services answer.
+fn likely_meant(only: &Given) -> Option<&'static str> {
+    let has_list = only.value.as_deref().unwrap_or_default().windows(4).any(|four| four == b"\":[{");
+    has_list.then_some("the input is one object, and so one record: `jq .NAME` takes an array out of it")
+}

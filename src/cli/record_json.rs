@@ -1,0 +1,163 @@
+//! A record as a JSON object: `consume --format json` and `topic export` print it, `produce --json` and `topic import`
+//! read it.
+//!
+//! Bytes that are UTF-8 stand in `key` and `value`; others, in base64, in `key_base64` and `value_base64`.
+
+use std::borrow::Cow;
+use std::io::{self, Write};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::protocol::record::{Header, Record};
+
+/// Where a record was read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place<'a> {
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) leader_epoch: i32,
+}
+
+/// Prints a record and a line feed.
+pub(super) fn print(out: &mut impl Write, place: Place<'_>, record: &Record) -> io::Result<()> {
+    let mut json = serde_json::Serializer::new(&mut *out);
+    let mut object = json.serialize_map(None)?;
+    object.serialize_entry("headers", &record.headers.iter().map(PrintedHeader).collect::<Vec<_>>())?;
+    put(&mut object, "key", record.key.as_ref())?;
+    object.serialize_entry("leader_epoch", &place.leader_epoch)?;
+    object.serialize_entry("offset", &record.offset)?;
+    object.serialize_entry("partition", &place.partition)?;
+    object.serialize_entry("timestamp", &record.timestamp)?;
+    object.serialize_entry("topic", place.topic)?;
+    put(&mut object, "value", record.value.as_ref())?;
+    object.end()?;
+    out.write_all(b"\n")
+}
+
+struct PrintedHeader<'a>(&'a Header);
+
+impl Serialize for PrintedHeader<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_map(None)?;
+        // Scripts rely on `name`, so a name that is no text has both fields.
+        let name = String::from_utf8_lossy(&self.0.key);
+        object.serialize_entry("name", &name)?;
+        if matches!(name, Cow::Owned(_)) {
+            put(&mut object, "name", Some(&self.0.key))?;
+        }
+        put(&mut object, "value", self.0.value.as_ref())?;
+        object.end()
+    }
+}
+
+fn put<M: SerializeMap>(object: &mut M, name: &str, bytes: Option<&Bytes>) -> Result<(), M::Error> {
+    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)).transpose() {
+        Ok(text) => object.serialize_entry(name, &text),
+        Err(bytes) => object.serialize_entry(&format!("{name}_base64"), &STANDARD.encode(bytes)),
+    }
+}
+
+/// A record with as much of its place as the input names.
+#[derive(Debug, Default)]
+pub(super) struct Given {
+    pub(super) topic: Option<String>,
+    pub(super) partition: Option<i32>,
+    pub(super) offset: Option<i64>,
+    pub(super) timestamp: Option<i64>,
+    pub(super) key: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
+    pub(super) headers: Vec<Header>,
+}
+
+/// The fields of the object. Any other field is refused: it would be lost.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fields {
+    #[serde(default, deserialize_with = "present")]
+    key: Option<Option<String>>,
+    key_base64: Option<String>,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Option<String>>,
+    value_base64: Option<String>,
+    headers: Option<Vec<HeaderFields>>,
+    timestamp: Option<i64>,
+    topic: Option<String>,
+    partition: Option<i32>,
+    offset: Option<i64>,
+    #[serde(rename = "leader_epoch")]
+    _leader_epoch: Option<i32>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a header with `name` and `value`")]
+struct HeaderFields {
+    name: String,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Option<String>>,
+    name_base64: Option<String>,
+    value_base64: Option<String>,
+}
+
+/// Tells a field that is null from one that is missing.
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(field).map(Some)
+}
+
+/// Reads one object. The error says what is wrong with it, and the caller adds where it stands.
+pub(super) fn parse(json: &[u8]) -> Result<Given, String> {
+    // Serde would take the elements of an array for the fields.
+    if !json.starts_with(b"{") {
+        return Err("a record is an object".to_owned());
+    }
+    let fields: Fields = serde_json::from_slice(json).map_err(|error| problem(&error))?;
+    if let Some(partition) = fields.partition.filter(|partition| *partition < 0) {
+        return Err(format!("there is no partition {partition}"));
+    }
+    Ok(Given {
+        topic: fields.topic,
+        partition: fields.partition,
+        offset: fields.offset,
+        timestamp: fields.timestamp,
+        key: either("key", fields.key, fields.key_base64)?.flatten(),
+        // A missing value must not become a tombstone, which deletes its key.
+        value: either("value", fields.value, fields.value_base64)?.ok_or("`value` is missing (null is a tombstone)")?,
+        headers: fields.headers.unwrap_or_default().into_iter().map(header).collect::<Result<_, _>>()?,
+    })
+}
+
+fn header(fields: HeaderFields) -> Result<Header, String> {
+    let key = match fields.name_base64 {
+        Some(text) => decode("name", &text)?,
+        None => fields.name.into(),
+    };
+    let value = either("value", fields.value, fields.value_base64)?.ok_or("a header's `value` is missing")?;
+    Ok(Header { key, value })
+}
+
+/// Returns the bytes of a field in the one form that it has; `None` if it is missing.
+fn either(name: &str, text: Option<Option<String>>, base64: Option<String>) -> Result<Option<Option<Bytes>>, String> {
+    match (text, base64) {
+        (Some(Some(_)), Some(_)) => Err(format!("both `{name}` and `{name}_base64` are given")),
+        (_, Some(base64)) => Ok(Some(Some(decode(name, &base64)?))),
+        (text, None) => Ok(text.map(|text| text.map(Bytes::from))),
+    }
+}
+
+fn decode(name: &str, base64: &str) -> Result<Bytes, String> {
+    let wrong = |error: base64::DecodeError| format!("`{name}_base64` is not base64: {error}");
+    STANDARD.decode(base64).map(Bytes::from).map_err(|error| wrong(error).trim_end_matches('.').to_owned())
+}
+
+/// The parser's message without its place, which counts from the value and not from the beginning of the input.
+pub(super) fn problem(error: &serde_json::Error) -> String {
+    /// The message may quote a value of any length.
+    const CHARACTERS_MAX: usize = 300;
+    let message = error.to_string();
+    let place = format!(" at line {} column {}", error.line(), error.column());
+    let message: String = message.strip_suffix(&place).unwrap_or(&message).chars().take(CHARACTERS_MAX).collect();
+    super::value::shown(&message)
+}

@@ -1,0 +1,13 @@
+//! The file that `ottla topic export` writes and `ottla topic import` reads. `docs/data.md` describes it.
+
+mod lines;
+mod output;
+mod reader;
+mod source;
+mod writer;
+
+pub(super) use lines::{Configs, Group, GroupOffset, Head, Topic};
+pub(super) use output::Output;
+pub(super) use reader::{Entry, Reader};
+pub(super) use source::Source;
+pub(super) use writer::Writer;

@@ -1,0 +1,115 @@
+//! Where an export goes. A file gets its name only when it is whole and synced, so a failure keeps the last export.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use flate2::write::GzEncoder;
+
+use crate::cli::connect::Failure;
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+enum Sink {
+    Plain(File),
+    Gzip(Box<GzEncoder<File>>),
+    Zstd(zstd::Encoder<'static, File>),
+}
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Plain(file) => file.write(bytes),
+            Self::Gzip(encoder) => encoder.write(bytes),
+            Self::Zstd(encoder) => encoder.write(bytes),
+        }
+    }
+
+    /// Does nothing: [`Output::finish`] ends the encoders.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A file under another name, which is removed unless it has been renamed.
+struct Partial {
+    path: PathBuf,
+    destination: PathBuf,
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+pub(in crate::cli::topic) struct Output {
+    /// `None` for standard output.
+    name: Option<String>,
+    sink: BufWriter<Sink>,
+    partial: Option<Partial>,
+}
+
+impl Output {
+    /// Opens standard output or a file, which is compressed if its name ends in `.gz` or `.zst`.
+    pub(in crate::cli::topic) fn open(path: Option<&Path>) -> Result<Self, Failure> {
+        let name = path.map(|path| path.display().to_string());
+        let (sink, partial) = open(path).map_err(|error| failure(name.as_deref(), error))?;
+        Ok(Self { name, sink: BufWriter::with_capacity(BUFFER_BYTES, sink), partial })
+    }
+
+    /// Whether a file would be left behind if the process ended now.
+    pub(in crate::cli::topic) fn needs_cleanup(&self) -> bool {
+        self.partial.is_some()
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.sink.write_all(bytes).map_err(|error| failure(self.name.as_deref(), error))
+    }
+
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        let Self { name, sink, partial } = self;
+        let finish = || {
+            let file = match sink.into_inner()? {
+                Sink::Plain(file) => file,
+                Sink::Gzip(encoder) => encoder.finish()?,
+                Sink::Zstd(encoder) => encoder.finish()?,
+            };
+            let Some(partial) = &partial else { return Ok(()) };
+            file.sync_all()?;
+            fs::rename(&partial.path, &partial.destination)?;
+            partial.destination.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+        };
+        finish().map_err(|error| failure(name.as_deref(), error))
+    }
+}
+
+fn open(path: Option<&Path>) -> io::Result<(Sink, Option<Partial>)> {
+    let Some(path) = path else { return Ok((Sink::Plain(io::stdout().as_fd().try_clone_to_owned()?.into()), None)) };
+    // A rename would replace a device or a named pipe.
+    let (file, partial) = if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
+        (File::options().write(true).open(path)?, None)
+    } else {
+        let destination = path.canonicalize().or_else(|_| std::path::absolute(path))?;
+        let beside = destination.with_added_extension(format!("{:08x}.partial", rand::random::<u32>()));
+        // The broker shows these records only to clients with the right.
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&beside)?;
+        (file, Some(Partial { path: beside, destination }))
+    };
+    let sink = match path.extension().and_then(OsStr::to_str) {
+        Some("gz") => Sink::Gzip(Box::new(GzEncoder::new(file, flate2::Compression::default()))),
+        Some("zst") => Sink::Zstd(zstd::Encoder::new(file, zstd::DEFAULT_COMPRESSION_LEVEL)?),
+        _ => Sink::Plain(file),
+    };
+    Ok((sink, partial))
+}
+
+fn failure(name: Option<&str>, error: io::Error) -> Failure {
+    match name {
+        Some(name) => Failure::Data { what: name.to_owned(), problem: error.to_string() },
+        None => Failure::stdout(error),
+    }
+}

@@ -1,0 +1,208 @@
+//! Reads an export, and finds out whether it is cut short or changed. A record is known to be sound only at the next
+//! checksum, so a caller reads to the end before it acts on any.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+
+use serde::Deserialize;
+
+use super::lines::{Checksum, Head, LINE_MAX_BYTES, Line, MARK, VERSION};
+use crate::cli::connect::Failure;
+use crate::cli::decoded::{Decoded, without_end};
+use crate::cli::record_json::{self, Given};
+use crate::cli::value;
+use crate::protocol::compression::Compression;
+use crate::protocol::record::Record;
+
+const FIRST_LINE_MAX_BYTES: usize = 4 << 10;
+const NO_EXPORT: &str =
+    "this is no file of `ottla topic export`; `ottla produce --json` takes what `ottla consume --format json` prints";
+
+/// A record, and where it was.
+pub(in crate::cli::topic) struct Entry {
+    /// The topic's place in [`Head::topics`].
+    pub(in crate::cli::topic) topic: usize,
+    pub(in crate::cli::topic) partition: i32,
+    pub(in crate::cli::topic) codec: Compression,
+    pub(in crate::cli::topic) record: Record,
+}
+
+pub(in crate::cli::topic) struct Reader {
+    pub(in crate::cli::topic) head: Head,
+    name: String,
+    text: Decoded<Box<dyn Read>>,
+    /// The last line, and its number.
+    line: Vec<u8>,
+    number: u64,
+    checksum: Checksum,
+    /// The last line that a checksum has confirmed.
+    confirmed: u64,
+    codec: Compression,
+    records: u64,
+    /// The topic of the last record, and the last offset in each of its partitions.
+    topic: usize,
+    offsets: BTreeMap<i32, i64>,
+}
+
+impl Reader {
+    /// Reads the head, and checks it.
+    pub(super) fn open(name: &str, input: Box<dyn Read>) -> Result<Self, Failure> {
+        let mut reader = Self {
+            head: Head::default(),
+            name: name.to_owned(),
+            text: Decoded::new(input, None, "the file is damaged"),
+            line: Vec::new(),
+            number: 1,
+            checksum: Checksum::new(),
+            confirmed: 0,
+            codec: Compression::None,
+            records: 0,
+            topic: 0,
+            offsets: BTreeMap::new(),
+        };
+        let read = reader.read_version().and_then(|()| reader.read_head());
+        read.map_err(|problem| Failure::Data { what: name.to_owned(), problem })?;
+        Ok(reader)
+    }
+
+    /// Returns the next record; `None` once, after an end that confirms all. Topics come in the order of the head.
+    pub(in crate::cli::topic) fn next(&mut self) -> Result<Option<Entry>, Failure> {
+        self.read_entry().map_err(|problem| Failure::Data { what: self.name.clone(), problem })
+    }
+
+    fn read_version(&mut self) -> Result<(), String> {
+        /// What all versions have in their first line.
+        #[derive(Deserialize)]
+        struct First {
+            ottla: String,
+            version: u32,
+        }
+        if self.text.peek()?.is_none() {
+            return Err("it is empty".to_owned());
+        }
+        self.text.read_line(&mut self.line, FIRST_LINE_MAX_BYTES).map_err(|_| NO_EXPORT)?;
+        let first = serde_json::from_slice::<First>(&self.line).ok().filter(|first| first.ottla == "export");
+        match first.map(|first| first.version) {
+            Some(VERSION) => Ok(()),
+            Some(other) => Err(format!("its format has version {other}, and this ottla reads {VERSION}: upgrade it")),
+            None if self.line.starts_with(MARK) => Err(self.damaged("this is not how an export begins")),
+            None => Err(NO_EXPORT.to_owned()),
+        }
+    }
+
+    fn read_head(&mut self) -> Result<(), String> {
+        loop {
+            match self.read_line()? {
+                Some(Line::Topic(topic)) => self.head.topics.push(topic),
+                Some(Line::Group(group)) => self.head.groups.push(group),
+                Some(Line::Check { crc }) => break self.confirm(&crc)?,
+                _ => return Err(self.damaged("a topic, a group or a checksum is wanted")),
+            }
+        }
+        let mut partitions = BTreeMap::new();
+        for topic in &self.head.topics {
+            let is_named = value::topic(&topic.name).is_ok_and(|name| name == topic.name);
+            let is_new = partitions.insert(&topic.name, topic.partitions).is_none();
+            if !is_named || !is_new || topic.partitions < 1 || topic.replication_factor < 1 {
+                return Err(format!("there can be no such topic as its `{}`", value::shown(&topic.name)));
+            }
+        }
+        let mut seen = BTreeSet::new();
+        for group in &self.head.groups {
+            let all = 0..partitions.get(&group.topic).copied().unwrap_or(0);
+            let fits = group.offsets.iter().all(|it| all.contains(&it.partition) && it.offset >= 0);
+            if !fits || !seen.insert((&group.name, &group.topic)) {
+                return Err(format!("the offsets of group {} do not fit its topics", value::shown(&group.name)));
+            }
+        }
+        Ok(())
+    }
+
+    fn read_entry(&mut self) -> Result<Option<Entry>, String> {
+        loop {
+            match self.read_line()? {
+                None => {
+                    let given = record_json::parse(without_end(&self.line));
+                    let entry = given.and_then(|given| self.place(given).map_err(str::to_owned));
+                    return entry.map(Some).map_err(|problem| self.damaged(&problem));
+                }
+                Some(Line::Codec { name }) => {
+                    self.codec = Compression::from_name(&name).ok_or_else(|| self.damaged("there is no such codec"))?;
+                }
+                Some(Line::Check { crc }) => self.confirm(&crc)?,
+                Some(Line::End { records, crc }) => {
+                    self.confirm(&crc)?;
+                    if records != self.records {
+                        return Err(self.damaged(&format!("there are {} records, not {records}", self.records)));
+                    }
+                    return self.read_rest().map(|()| None);
+                }
+                Some(_) => return Err(self.damaged("a record is wanted")),
+            }
+        }
+    }
+
+    /// Reads the next line. Returns `None` if it is a record.
+    fn read_line(&mut self) -> Result<Option<Line>, String> {
+        // A line is added only now, because a checksum does not cover its own line.
+        self.checksum.add(without_end(&self.line));
+        self.line.clear();
+        if !self.text.read_line(&mut self.line, LINE_MAX_BYTES)? {
+            return Err(format!("it is cut short: it ends after line {}, without an export's last line", self.number));
+        }
+        self.number += 1;
+        if !self.line.starts_with(MARK) {
+            return Ok(None);
+        }
+        serde_json::from_slice(&self.line).map(Some).map_err(|error| self.damaged(&record_json::problem(&error)))
+    }
+
+    fn read_rest(&mut self) -> Result<(), String> {
+        while let Some(byte) = self.text.peek()? {
+            if !byte.is_ascii_whitespace() {
+                return Err(format!("line {}: more follows the export's last line", self.text.line()));
+            }
+            self.text.consume(1);
+        }
+        Ok(())
+    }
+
+    fn confirm(&mut self, crc: &str) -> Result<(), String> {
+        if crc != self.checksum.text() {
+            let (from, to) = (self.confirmed + 1, self.number);
+            return Err(format!("it is damaged or edited in lines {from} to {to}: the checksum does not match"));
+        }
+        self.confirmed = self.number - 1;
+        Ok(())
+    }
+
+    fn place(&mut self, given: Given) -> Result<Entry, &'static str> {
+        let Given { topic: Some(name), partition: Some(partition), offset: Some(offset), .. } = &given else {
+            return Err("the record has no place");
+        };
+        let (partition, offset) = (*partition, *offset);
+        let ahead = self.head.topics.iter().skip(self.topic).position(|topic| topic.name == *name);
+        let ahead = ahead.ok_or("the record's topic does not belong here")?;
+        if ahead > 0 {
+            self.topic += ahead;
+            self.offsets.clear();
+        }
+        if partition >= self.head.topics[self.topic].partitions {
+            return Err("the topic has no such partition");
+        }
+        if self.offsets.insert(partition, offset).is_some_and(|before| before >= offset) {
+            return Err("the offsets are out of order");
+        }
+        self.records += 1;
+        let timestamp = given.timestamp.ok_or("the record has no timestamp")?;
+        let record = Record { offset, timestamp, key: given.key, value: given.value, headers: given.headers };
+        Ok(Entry { topic: self.topic, partition, codec: self.codec, record })
+    }
+
+    fn damaged(&self, problem: &str) -> String {
+        match without_end(&self.line).len() == self.line.len() {
+            true => format!("it is cut short: it ends inside line {}", self.number),
+            false => format!("it is damaged or edited in line {}: {problem}", self.number),
+        }
+    }
+}

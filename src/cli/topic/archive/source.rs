@@ -1,0 +1,82 @@
+//! Where an import comes from. It is read more than once, so what comes through a pipe is stored first.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Seek};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use flate2::bufread::MultiGzDecoder;
+
+use super::lines::Head;
+use super::reader::Reader;
+use crate::cli::connect::Failure;
+use crate::cli::input_file::{InputFile, stdin};
+use crate::cli::progress::Progress;
+
+const GZIP: &[u8] = b"\x1f\x8b";
+const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
+
+pub(in crate::cli::topic) struct Source {
+    name: String,
+    file: InputFile,
+}
+
+impl Source {
+    /// `-` is standard input.
+    pub(in crate::cli::topic) fn open(path: &Path) -> Result<Self, Failure> {
+        let (name, file) = match path == Path::new("-") {
+            true => ("standard input".to_owned(), stdin()),
+            false => (path.display().to_string(), File::open(path)),
+        };
+        match file.and_then(|file| InputFile::of(&file)?.map_or_else(|| stored(file), Ok)) {
+            Ok(file) => Ok(Self { name, file }),
+            Err(error) => Err(Failure::Data { what: name, problem: error.to_string() }),
+        }
+    }
+
+    /// A line that shows how much of the file is read.
+    pub(in crate::cli::topic) fn progress(&self, what: &str) -> Progress {
+        Progress::bytes(what, Some(self.file.bytes()))
+    }
+
+    /// Reads from the beginning. The caller has dropped the reader before this one.
+    pub(in crate::cli::topic) fn read(&self, progress: &Progress) -> Result<Reader, Failure> {
+        let unpacked = || -> io::Result<Box<dyn Read>> {
+            let mut input = BufReader::new(progress.reading(self.file.rewound()?));
+            let first = input.fill_buf()?;
+            Ok(match (first.starts_with(GZIP), first.starts_with(ZSTD)) {
+                (true, _) => Box::new(MultiGzDecoder::new(input)),
+                (_, true) => Box::new(zstd::Decoder::with_buffer(input)?),
+                _ => Box::new(input),
+            })
+        };
+        let input =
+            unpacked().map_err(|error| Failure::Data { what: self.name.clone(), problem: error.to_string() })?;
+        Reader::open(&self.name, input)
+    }
+
+    /// As [`Source::read`], for a caller that relies on the head that it has read before.
+    pub(in crate::cli::topic) fn read_again(&self, head: &Head, progress: &Progress) -> Result<Reader, Failure> {
+        let changed = || Failure::Data { what: self.name.clone(), problem: "it has changed meanwhile".to_owned() };
+        Some(self.read(progress)?).filter(|reader| reader.head == *head).ok_or_else(changed)
+    }
+}
+
+/// Copies a pipe to a file that has no name, and so goes away with the process.
+fn stored(pipe: File) -> io::Result<InputFile> {
+    if pipe.is_terminal() || pipe.metadata()?.is_dir() {
+        return Err(io::Error::other("a file or a pipe is wanted"));
+    }
+    let directory = std::env::temp_dir();
+    let path = directory.join(format!("ottla-import-{}", uuid::Uuid::new_v4()));
+    let store = || {
+        let mut file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        fs::remove_file(&path)?;
+        io::copy(&mut &pipe, &mut file)?;
+        file.rewind()?;
+        InputFile::of(&file)?.ok_or_else(|| io::Error::other("no regular file"))
+    };
+    store().map_err(|error| {
+        io::Error::other(format!("storing it in {}: {error}; TMPDIR names another directory", directory.display()))
+    })
+}

@@ -1,0 +1,73 @@
+//! Writes an export: the head, the records with checksums between them, and the end.
+
+use super::lines::{Checksum, Head, LINE_MAX_BYTES, Line, VERSION};
+use super::output::Output;
+use crate::cli::connect::Failure;
+use crate::cli::record_json::{self, Place};
+use crate::protocol::compression::Compression;
+use crate::protocol::record::Record;
+
+/// A checksum follows so many records, which lets a reader say where damage is.
+const RECORDS_A_CHECK: u64 = 1000;
+
+pub(in crate::cli::topic) struct Writer {
+    output: Output,
+    checksum: Checksum,
+    line: Vec<u8>,
+    codec: Compression,
+    records: u64,
+}
+
+impl Writer {
+    pub(in crate::cli::topic) fn begin(output: Output, head: &Head, timestamp: i64) -> Result<Self, Failure> {
+        let mut writer =
+            Self { output, checksum: Checksum::new(), line: Vec::new(), codec: Compression::None, records: 0 };
+        writer.own(&Line::Export { version: VERSION, timestamp })?;
+        head.topics.iter().try_for_each(|topic| writer.own(&Line::Topic(topic.clone())))?;
+        head.groups.iter().try_for_each(|group| writer.own(&Line::Group(group.clone())))?;
+        writer.own(&Line::Check { crc: writer.checksum.text() })?;
+        Ok(writer)
+    }
+
+    pub(in crate::cli::topic) fn record(
+        &mut self,
+        place: Place<'_>,
+        codec: Compression,
+        record: &Record,
+    ) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.codec, codec) != codec {
+            self.own(&Line::Codec { name: codec.name().to_owned() })?;
+        }
+        record_json::print(&mut self.line, place, record).expect("memory takes every write");
+        if self.line.len() >= LINE_MAX_BYTES {
+            let what = format!("offset {} in partition {} of topic {}", record.offset, place.partition, place.topic);
+            return Err(Failure::Data { what, problem: format!("as JSON it has more than {LINE_MAX_BYTES} bytes") });
+        }
+        self.put()?;
+        self.records += 1;
+        match self.records.is_multiple_of(RECORDS_A_CHECK) {
+            true => self.own(&Line::Check { crc: self.checksum.text() }),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the number of records.
+    pub(in crate::cli::topic) fn finish(mut self) -> Result<u64, Failure> {
+        self.own(&Line::End { records: self.records, crc: self.checksum.text() })?;
+        self.output.finish()?;
+        Ok(self.records)
+    }
+
+    fn own(&mut self, line: &Line) -> Result<(), Failure> {
+        serde_json::to_writer(&mut self.line, line).expect("memory takes every write");
+        self.line.push(b'\n');
+        self.put()
+    }
+
+    fn put(&mut self) -> Result<(), Failure> {
+        self.checksum.add(&self.line[..self.line.len() - 1]);
+        self.output.write(&self.line)?;
+        self.line.clear();
+        Ok(())
+    }
+}

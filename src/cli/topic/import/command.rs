@@ -1,0 +1,224 @@
+//! The steps of an import: all that can refuse it comes first, then each topic is written, compared and finished.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use indicatif::HumanDuration;
+use serde_json::{Value, json};
+
+use super::args::Args;
+use super::configs::Plan;
+use super::contents::{self, Chosen, Contents, records};
+use super::fingerprint::{self, first_difference};
+use super::groups;
+use super::target::{Target, refusal};
+use crate::cli::client::Client;
+use crate::cli::connect::{Failure, Format, print_json, print_table};
+use crate::cli::produce::{Batcher, Sender, now_ms};
+use crate::cli::progress::Progress;
+use crate::cli::stop::Stop;
+use crate::cli::topic::archive::{Entry, Group, GroupOffset, Head, Reader, Source};
+
+/// While records are passed over, signals are looked at after so many.
+const RECORDS_A_TURN: u64 = 4096;
+
+/// For each of the chosen topics, in their order.
+type Plans = Vec<(Target, Plan)>;
+
+pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
+    let source = Source::open(&args.file)?;
+    let head = source.read(&Progress::hidden())?.head;
+    let mut chosen = choose(args, &head)?;
+    if args.check {
+        contents::read(&source, &head, &mut chosen)?;
+        return report(args, &chosen);
+    }
+    let mut client = args.connect.client().await?;
+    let plans = Box::pin(prepare(&mut client, args, (&source, &head), &mut chosen)).await?;
+    if !args.dry_run {
+        let mut stop = Stop::new()?;
+        let imported = tokio::select! {
+            biased;
+            () = stop.asked() => Err(Failure::Stopped),
+            imported = Box::pin(import(client, args, (&source, &head), &chosen, &plans)) => imported,
+        };
+        if imported.is_err() {
+            eprintln!(
+                "ottla: the import is not complete: run the same command with --resume, or delete its topics. Until \
+                 then, they may have the configs of an import, with no retention"
+            );
+        }
+        imported?;
+    }
+    report(args, &chosen)
+}
+
+fn choose(args: &Args, head: &Head) -> Result<Chosen, Failure> {
+    let names: Vec<&str> = head.topics.iter().map(|topic| topic.name.as_str()).collect();
+    if let Some(missing) = args.topics.iter().find(|name| !names.contains(&name.as_str())) {
+        return Err(Failure::NotFound(format!("the export has no topic {missing}; --check lists what it has")));
+    }
+    let mut groups: BTreeMap<&str, Vec<Group>> = BTreeMap::new();
+    for group in head.groups.iter().filter(|_| !args.no_groups) {
+        groups.entry(&group.topic).or_default().push(group.clone());
+    }
+    let mut chosen = Chosen::new();
+    for (at, topic) in head.topics.iter().enumerate() {
+        if args.topics.is_empty() || args.topics.contains(&topic.name) {
+            let name = args.new_name.clone().unwrap_or_else(|| topic.name.clone());
+            let groups = groups.remove(topic.name.as_str()).unwrap_or_default();
+            chosen.insert(at, Contents::new(topic.clone(), name, groups));
+        }
+    }
+    if args.new_name.is_some() && chosen.len() != 1 {
+        return Err(Failure::Usage(format!("--as names one topic, not {}: choose it with --topic", chosen.len())));
+    }
+    Ok(chosen)
+}
+
+/// Looks at the cluster and at the whole export, and changes nothing. The quick looks come first.
+async fn prepare(
+    client: &mut Client,
+    args: &Args,
+    (source, head): (&Source, &Head),
+    chosen: &mut Chosen,
+) -> Result<Plans, Failure> {
+    let mut targets = Vec::new();
+    for contents in chosen.values() {
+        let target = Target::look(client, args, contents).await?;
+        // The plan is made again when the sizes of the records are known.
+        target.plan(client, args, contents).await?;
+        targets.push(target);
+    }
+    groups::check(client, chosen).await?;
+    for (contents, _) in chosen.values_mut().zip(&targets).filter(|(_, target)| args.resume && target.exists) {
+        contents.present = fingerprint::of_topic(client, &contents.name).await?;
+    }
+    contents::read(source, head, chosen)?;
+    let mut plans = Plans::new();
+    for (contents, target) in chosen.values().zip(targets) {
+        if let Some(partition) = first_difference(&contents.present, &contents.beginning) {
+            let problem = format!(
+                "what partition {partition} has is not the beginning of the export: delete the topic and import it \
+                 again, or leave it out with --topic"
+            );
+            return Err(refusal(&contents.name, problem));
+        }
+        let plan = target.plan(client, args, contents).await?;
+        check_expiry(args, contents, &plan)?;
+        plan.notes.iter().for_each(|note| eprintln!("ottla: topic {} {note}", contents.name));
+        plans.push((target, plan));
+    }
+    Ok(plans)
+}
+
+/// Records keep their times, so retention would undo the import of an old export within minutes.
+fn check_expiry(args: &Args, contents: &Contents, plan: &Plan) -> Result<(), Failure> {
+    let (Some(oldest), Some(retention)) = (contents.oldest_timestamp, plan.retention_ms) else { return Ok(()) };
+    let age = now_ms().saturating_sub(oldest);
+    if age <= retention || args.allow_expiry {
+        return Ok(());
+    }
+    let [age, kept] = [age, retention].map(|ms| HumanDuration(Duration::from_millis(ms.unsigned_abs())));
+    let problem = format!(
+        "its oldest record is {age} old, and retention.ms={retention} keeps records for {kept}: \
+         --config retention.ms=-1 keeps them all, --allow-expiry lets the broker delete the old ones"
+    );
+    Err(refusal(&contents.name, problem))
+}
+
+async fn import(
+    mut client: Client,
+    args: &Args,
+    (source, head): (&Source, &Head),
+    chosen: &Chosen,
+    plans: &Plans,
+) -> Result<(), Failure> {
+    let progress = source.progress("importing");
+    let mut reader = source.read_again(head, &progress)?;
+    let mut next = reader.next()?;
+    for ((at, contents), (target, plan)) in chosen.iter().zip(plans) {
+        let topic = target.open(&mut client, plan).await?;
+        let mut sender = Sender::new(client, topic, -1);
+        sender.become_idempotent().await?;
+        let mut batcher = Batcher::new(sender, plan.batch_bytes);
+        write(&mut batcher, (&mut reader, &mut next), *at, contents).await?;
+        client = batcher.sender.into_client();
+    }
+    drop((reader, progress));
+    for contents in chosen.values() {
+        let written = fingerprint::of_topic(&mut client, &contents.name).await?;
+        if let Some(partition) = first_difference(&written, &contents.whole) {
+            let problem = format!(
+                "partition {partition} differs from the export, as when another producer writes to it: stop that, \
+                 delete the topic and import it again"
+            );
+            return Err(refusal(&contents.name, problem));
+        }
+        groups::commit(&mut client, contents, args.resume).await?;
+    }
+    // Retention and compaction begin only now: after them, an interrupted import could not be resumed.
+    for (target, plan) in plans {
+        target.close(&mut client, plan).await?;
+    }
+    Ok(())
+}
+
+/// Writes the records of one topic that the cluster lacks. `next` is the record that was read last.
+async fn write(
+    batcher: &mut Batcher,
+    (reader, next): (&mut Reader, &mut Option<Entry>),
+    topic: usize,
+    contents: &Contents,
+) -> Result<(), Failure> {
+    let mut present: BTreeMap<i32, i64> = contents.present.iter().map(|(index, it)| (*index, it.records)).collect();
+    let mut turn = 0_u64;
+    while let Some(entry) = next.take_if(|entry| entry.topic <= topic) {
+        *next = reader.next()?;
+        turn += 1;
+        if turn.is_multiple_of(RECORDS_A_TURN) {
+            tokio::task::yield_now().await;
+        }
+        let Entry { partition, codec, record, .. } = &entry;
+        if entry.topic < topic {
+            continue;
+        }
+        if let Some(left) = present.get_mut(partition).filter(|left| **left > 0) {
+            *left -= 1;
+            continue;
+        }
+        if !batcher.fits(*partition, *codec, record) {
+            batcher.flush().await?;
+        }
+        if batcher.push(*partition, *codec, record) {
+            batcher.flush().await?;
+        }
+    }
+    Ok(batcher.flush().await?)
+}
+
+fn report(args: &Args, chosen: &Chosen) -> Result<(), Failure> {
+    let is_done = !args.check && !args.dry_run;
+    let written = |it: &Contents| if is_done { records(&it.whole) - records(&it.present) } else { 0 };
+    if args.format == Format::Json {
+        let topic = |it: &Contents| {
+            json!({"topic": it.name, "partitions": it.exported.partitions, "records": records(&it.whole),
+                   "written": written(it), "groups": it.groups.iter().map(|group| offsets(it, group)).collect::<Vec<_>>()})
+        };
+        return print_json(&json!({"imported": is_done, "topics": chosen.values().map(topic).collect::<Vec<_>>()}));
+    }
+    let row = |it: &Contents| {
+        let [partitions, records, written] =
+            [it.exported.partitions.into(), records(&it.whole), written(it)].map(|number| number.to_string());
+        [it.name.clone(), partitions, records, written, it.groups.len().to_string()]
+    };
+    print_table(["TOPIC", "PARTITIONS", "RECORDS", "WRITTEN", "GROUPS"], &chosen.values().map(row).collect::<Vec<_>>())
+}
+
+fn offsets(contents: &Contents, group: &Group) -> Value {
+    let offset = |it: &GroupOffset| {
+        let offset = contents.translate(it.partition, it.offset);
+        json!({"partition": it.partition, "exported_offset": it.offset, "offset": offset})
+    };
+    json!({"group": group.name, "offsets": group.offsets.iter().map(offset).collect::<Vec<_>>()})
+}

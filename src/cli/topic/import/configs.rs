@@ -1,0 +1,94 @@
+//! Decides which configs a topic has while it is imported, and which afterwards.
+//!
+//! Configs that would change, refuse or delete exported records are replaced until the records have been compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::args::Args;
+use super::contents::Contents;
+use crate::cli::topic::archive::Configs;
+use crate::protocol::batch::BATCH_BYTES_MAX;
+
+const BATCH_BYTES: usize = 256 << 10;
+const NO_LIMIT: &str = "9223372036854775807";
+/// With these a topic takes any record, as it is, and keeps it.
+const OPEN: [(&str, &str); 6] = [
+    ("cleanup.policy", "delete"),
+    ("message.timestamp.after.max.ms", NO_LIMIT),
+    ("message.timestamp.before.max.ms", NO_LIMIT),
+    ("message.timestamp.type", "CreateTime"),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "-1"),
+];
+/// A batch must be smaller than each of these.
+const SIZES: [&str; 2] = ["max.message.bytes", "segment.bytes"];
+
+/// A config as the cluster has it, or would give it to a new topic.
+#[derive(Debug)]
+pub(super) struct Known {
+    pub(super) value: String,
+    /// Whether it is set on the topic, and not a default.
+    pub(super) is_own: bool,
+}
+
+/// By name. Empty if the cluster does not say.
+pub(super) type AllKnown = BTreeMap<String, Known>;
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// The topic's own configs during the import, and afterwards.
+    pub(super) during: Configs,
+    pub(super) after: Configs,
+    /// The configs that get their defaults back afterwards.
+    pub(super) unset: BTreeSet<String>,
+    pub(super) batch_bytes: usize,
+    /// For how long the topic keeps records afterwards, if not for ever.
+    pub(super) retention_ms: Option<i64>,
+    pub(super) notes: Vec<String>,
+}
+
+/// The exported topic's own configs, as the arguments change them.
+pub(super) fn own(args: &Args, contents: &Contents) -> Configs {
+    let mut configs = contents.exported.configs.clone();
+    configs.retain(|name, _| !args.skip_config.contains(name));
+    configs.extend(args.config.iter().cloned());
+    configs
+}
+
+pub(super) fn plan(args: &Args, contents: &Contents, known: &AllKnown) -> Plan {
+    let is_known = |name: &str| known.is_empty() || known.contains_key(name);
+    let default = |name: &str| known.get(name).filter(|it| !it.is_own).map(|it| it.value.as_str());
+    let (mut after, mut notes) = (own(args, contents), Vec::new());
+    for (name, value) in &contents.exported.inherited {
+        let is_decided = after.contains_key(name) || args.skip_config.contains(name);
+        if !is_decided && is_known(name) && default(name) != Some(value) {
+            notes
+                .extend(default(name).map(|here| format!("gets {name}={value} as before; the default here is {here}")));
+            after.insert(name.clone(), value.clone());
+        }
+    }
+    let in_force = |name: &str| after.get(name).map(String::as_str).or_else(|| default(name));
+    let size = |name: &str| in_force(name).and_then(|value| value.trim().parse::<usize>().ok());
+    // A batch has up to twice its bytes, and a codec makes some records larger.
+    let batch_bytes = SIZES.into_iter().filter_map(size).map(|limit| limit / 3).fold(BATCH_BYTES, usize::min);
+    let largest = contents.largest_record_bytes.max(2 * batch_bytes);
+    let needed = (largest + largest / 4 + 1024).min(BATCH_BYTES_MAX as usize);
+    let mut during = after.clone();
+    let open = OPEN.into_iter().filter(|(name, value)| is_known(name) && in_force(name) != Some(value));
+    during.extend(open.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let small = SIZES.into_iter().filter(|name| size(name).is_some_and(|limit| limit < needed));
+    during.extend(small.map(|name| (name.to_owned(), needed.to_string())));
+
+    // An interrupted import has left its values behind.
+    let replaced = OPEN.into_iter().map(|(name, _)| name).chain(SIZES);
+    let is_set = |name: &&str| during.contains_key(*name) || known.get(*name).is_some_and(|it| it.is_own);
+    let unset: BTreeSet<_> = replaced.filter(is_set).filter(|it| !after.contains_key(*it)).map(str::to_owned).collect();
+    if !args.resume {
+        let is_lost = |name: &String, value| unset.contains(name) || after.get(name).is_some_and(|new| new != value);
+        let lost = known.iter().filter(|(name, it)| it.is_own && is_lost(name, &it.value));
+        notes.extend(lost.map(|(name, it)| format!("loses its {name}={}; --config keeps it", it.value)));
+    }
+    let expires = in_force("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+    let retention_ms = in_force("retention.ms").and_then(|ms| ms.trim().parse().ok()).filter(|ms| expires && *ms >= 0);
+    Plan { during, after, unset, batch_bytes, retention_ms, notes }
+}

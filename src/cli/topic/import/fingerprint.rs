@@ -1,0 +1,51 @@
+//! Compares the records of a partition with those of an export, without keeping either.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use crate::cli::client::Client;
+use crate::cli::connect::Failure;
+use crate::cli::progress::Progress;
+use crate::cli::topic::patiently::patiently;
+use crate::cli::topic::scan::{self, Scan};
+use crate::protocol::batch::BatchHeader;
+use crate::protocol::record::Record;
+
+/// The number of records, and a hash of their order, times, keys, values and headers. It holds within one process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    pub(super) records: i64,
+    hash: u64,
+}
+
+/// By partition. Partitions without records have none.
+pub(super) type Fingerprints = BTreeMap<i32, Fingerprint>;
+
+impl Fingerprint {
+    /// Adds a record that has, or will have, this offset.
+    pub(super) fn add(&mut self, offset: i64, record: &Record) {
+        let mut hasher = DefaultHasher::new();
+        (self.hash, offset, record.timestamp, &record.key, &record.value).hash(&mut hasher);
+        record.headers.iter().for_each(|header| (&header.key, &header.value).hash(&mut hasher));
+        *self = Self { records: self.records + 1, hash: hasher.finish() };
+    }
+}
+
+/// Reads all records of a topic.
+pub(super) async fn of_topic(client: &mut Client, name: &str) -> Result<Fingerprints, Failure> {
+    let topic = patiently(client, async |client| Ok(client.topic(name, false).await?)).await?;
+    let ranges = scan::ranges(client, name, true).await?;
+    let progress = Progress::count(&format!("comparing {name}"), scan::offsets(&ranges));
+    let mut found = Fingerprints::new();
+    let mut add = |partition: i32, _: &BatchHeader, record: Record| {
+        found.entry(partition).or_default().add(record.offset, &record);
+        Ok(())
+    };
+    Scan::new(topic, &progress).read(client, ranges, &mut add).await?;
+    Ok(found)
+}
+
+/// Returns the first partition in which the two differ.
+pub(super) fn first_difference(one: &Fingerprints, other: &Fingerprints) -> Option<i32> {
+    one.keys().chain(other.keys()).copied().filter(|partition| one.get(partition) != other.get(partition)).min()
+}

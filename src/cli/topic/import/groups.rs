@@ -1,0 +1,42 @@
+//! Gives groups their offsets in an imported topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::contents::{Chosen, Contents};
+use crate::cli::client::Client;
+use crate::cli::connect::Failure;
+use crate::cli::group::offsets::{active_members, commit_with_metadata, committed};
+use crate::cli::topic::patiently::patiently;
+use crate::cli::value::shown;
+
+/// Refuses a group that has members: only they can commit its offsets.
+pub(super) async fn check(client: &mut Client, chosen: &Chosen) -> Result<(), Failure> {
+    let names: BTreeSet<&String> = chosen.values().flat_map(|it| &it.groups).map(|group| &group.name).collect();
+    for name in names {
+        if let Some(members) = patiently(client, async |client| active_members(client, name).await).await? {
+            let problem = format!("its offsets cannot be set while it runs: stop {members}, or give --no-groups");
+            return Err(Failure::Data { what: format!("group {}", shown(name)), problem });
+        }
+    }
+    Ok(())
+}
+
+/// Commits the translated offsets. With `keeps_later`, a group that has read on since an earlier run stays there.
+pub(super) async fn commit(client: &mut Client, contents: &Contents, keeps_later: bool) -> Result<(), Failure> {
+    for group in &contents.groups {
+        patiently(client, async |client| {
+            let present = if keeps_later { committed(client, &group.name).await? } else { BTreeMap::new() };
+            let mut offsets = BTreeMap::new();
+            for exported in &group.offsets {
+                let partition = (contents.name.clone(), exported.partition);
+                let offset = contents.translate(exported.partition, exported.offset);
+                if present.get(&partition).is_none_or(|present| *present < offset) {
+                    offsets.insert(partition, (offset, exported.metadata.clone()));
+                }
+            }
+            if offsets.is_empty() { Ok(()) } else { commit_with_metadata(client, &group.name, &offsets).await }
+        })
+        .await?;
+    }
+    Ok(())
+}

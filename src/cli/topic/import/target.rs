@@ -1,0 +1,178 @@
+//! The topic that is imported into: whether it may be used, and making it ready.
+
+use std::collections::BTreeSet;
+
+use super::args::Args;
+use super::configs::{self, AllKnown, Known, Plan};
+use super::contents::Contents;
+use crate::cli::client::{Client, ClientError, SOURCE_TOPIC, TOPIC_RESOURCE};
+use crate::cli::connect::Failure;
+use crate::cli::topic::alter::{DELETE, SET};
+use crate::cli::topic::archive::Configs;
+use crate::cli::topic::compaction::leaders;
+use crate::cli::topic::patiently::patiently;
+use crate::cli::topic::scan;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use crate::protocol::messages::metadata::MetadataResponseTopic;
+use crate::protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest};
+use crate::protocol::value::Text;
+
+pub(super) struct Target {
+    name: String,
+    partitions: i32,
+    replicas: i16,
+    pub(super) exists: bool,
+}
+
+pub(super) fn refusal(topic: &str, problem: String) -> Failure {
+    Failure::Data { what: format!("topic {topic}"), problem }
+}
+
+impl Target {
+    /// Refuses a topic that cannot take the export.
+    pub(super) async fn look(client: &mut Client, args: &Args, contents: &Contents) -> Result<Self, Failure> {
+        let (name, partitions) = (contents.name.clone(), contents.exported.partitions);
+        let brokers = i16::try_from(client.brokers().len()).unwrap_or(i16::MAX);
+        let replicas = args.replication_factor.unwrap_or(contents.exported.replication_factor.min(brokers));
+        let topic = match client.topic(&name, false).await {
+            Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                let before = contents.exported.replication_factor;
+                if args.replication_factor.is_none() && replicas < before {
+                    eprintln!("ottla: topic {name} had {before} replicas, and gets {replicas}: one for each broker");
+                }
+                return Ok(Self { name, partitions, replicas, exists: false });
+            }
+            found => found?,
+        };
+        let other = "delete it, or give --as with another name";
+        if topic.is_internal {
+            return Err(refusal(&name, "it is internal".to_owned()));
+        }
+        let ranges = scan::ranges(client, &name, false).await?;
+        if ranges.values().any(|range| range.start > 0) {
+            return Err(refusal(&name, format!("it has had records, so its offsets do not begin at 0: {other}")));
+        }
+        if !args.resume && scan::offsets(&ranges) > 0 {
+            return Err(refusal(
+                &name,
+                format!("it has records: {other}; --resume goes on with an interrupted import"),
+            ));
+        }
+        if usize::try_from(partitions) != Ok(topic.partitions.len()) {
+            let has = topic.partitions.len();
+            return Err(refusal(&name, format!("its partitions are {has}, the export's {partitions}: {other}")));
+        }
+        Ok(Self { name, partitions, replicas, exists: true })
+    }
+
+    /// Decides on the configs, and has the cluster confirm that it would take them.
+    pub(super) async fn plan(&self, client: &mut Client, args: &Args, contents: &Contents) -> Result<Plan, Failure> {
+        let planned = patiently(client, async |client| {
+            if !self.exists {
+                let known = self.create(client, &configs::own(args, contents), true).await?;
+                let plan = configs::plan(args, contents, &known);
+                self.create(client, &plan.after, true).await?;
+                self.create(client, &plan.during, true).await?;
+                return Ok(plan);
+            }
+            let plan = configs::plan(args, contents, &self.configs(client, None).await?);
+            self.alter(client, &plan.after, &plan.unset, true).await?;
+            Ok(plan)
+        });
+        planned.await.map_err(|failure| match failure {
+            Failure::Client(error) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
+                refusal(&self.name, format!("{error}; --skip-config leaves a config out, --config replaces it"))
+            }
+            other => other,
+        })
+    }
+
+    /// Creates the topic or sets its configs, and returns it when all its leaders have them.
+    pub(super) async fn open(&self, client: &mut Client, plan: &Plan) -> Result<MetadataResponseTopic, Failure> {
+        if self.exists {
+            patiently(client, async |client| self.alter(client, &plan.during, &BTreeSet::new(), false).await).await?;
+        } else {
+            self.create(client, &plan.during, false).await?;
+        }
+        patiently(client, async |client| {
+            let topic = client.topic(&self.name, false).await?;
+            for leader in leaders(&topic) {
+                let known = self.configs(client, Some(leader)).await?;
+                let mut replaced = plan.during.iter().filter(|(name, value)| plan.after.get(*name) != Some(value));
+                if replaced.any(|(name, value)| known.get(name).is_some_and(|it| it.value != *value)) {
+                    let what = format!("waiting until broker {leader} has the configs of topic {}", self.name);
+                    ClientError::check(&what, ErrorCode::REQUEST_TIMED_OUT, None)?;
+                }
+            }
+            Ok(topic)
+        })
+        .await
+    }
+
+    /// Gives the topic the configs that it keeps.
+    pub(super) async fn close(&self, client: &mut Client, plan: &Plan) -> Result<(), Failure> {
+        patiently(client, async |client| self.alter(client, &plan.after, &plan.unset, false).await).await
+    }
+
+    async fn configs(&self, client: &mut Client, broker: Option<i32>) -> Result<AllKnown, Failure> {
+        let configs = client.topic_configs(broker, &self.name).await?;
+        Ok(configs.iter().filter_map(|it| known(&it.name, it.value.as_ref(), it.config_source)).collect())
+    }
+
+    /// Returns all configs that the new topic has, or would have.
+    async fn create(&self, client: &mut Client, configs: &Configs, validate_only: bool) -> Result<AllKnown, Failure> {
+        let config = |(name, value): (&String, &String)| CreatableTopicConfig {
+            name: name.as_str().into(),
+            value: Some(value.as_str().into()),
+        };
+        let topic = CreatableTopic {
+            name: self.name.as_str().into(),
+            num_partitions: self.partitions,
+            replication_factor: self.replicas,
+            assignments: Vec::new(),
+            configs: configs.iter().map(config).collect(),
+        };
+        let timeout_ms = i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX);
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms, validate_only };
+        let mut all = AllKnown::new();
+        for topic in client.ask_controller(&request).await?.topics {
+            let what = format!("creating topic {}", self.name);
+            ClientError::check(&what, topic.error_code, topic.error_message.as_deref())?;
+            let configs = topic.configs.iter().flatten();
+            all.extend(configs.filter_map(|it| known(&it.name, it.value.as_ref(), it.config_source)));
+        }
+        Ok(all)
+    }
+
+    async fn alter(
+        &self,
+        client: &mut Client,
+        set: &Configs,
+        unset: &BTreeSet<String>,
+        validate_only: bool,
+    ) -> Result<(), Failure> {
+        let change = |name: &String, value: Option<&String>| AlterableConfig {
+            name: name.as_str().into(),
+            config_operation: if value.is_some() { SET } else { DELETE },
+            value: value.map(|value| value.as_str().into()),
+        };
+        let set = set.iter().map(|(name, value)| change(name, Some(value)));
+        let resource = AlterConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: self.name.as_str().into(),
+            configs: set.chain(unset.iter().map(|name| change(name, None))).collect(),
+        };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only };
+        for result in client.ask_controller(&request).await?.responses {
+            let what = format!("altering topic {}", self.name);
+            ClientError::check(&what, result.error_code, result.error_message.as_deref())?;
+        }
+        Ok(())
+    }
+}
+
+fn known(name: &Text, value: Option<&Text>, source: i8) -> Option<(String, Known)> {
+    Some((name.to_string(), Known { value: value?.to_string(), is_own: source == SOURCE_TOPIC }))
+}

@@ -1,0 +1,203 @@
+//! Reads a topic's committed records, each partition up to an offset that is fixed beforehand.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use tokio::time::{Instant, sleep};
+
+use super::patiently::patiently;
+use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, group_by_leader};
+use crate::cli::connect::Failure;
+use crate::cli::consume::aborted::Aborted;
+use crate::cli::progress::Progress;
+use crate::protocol::batch::BatchHeader;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use crate::protocol::messages::metadata::MetadataResponseTopic;
+use crate::protocol::record::{Record, read_records};
+use crate::protocol::value::Records;
+
+/// The most bytes that a broker returns, of all partitions and of one; a larger batch still comes whole.
+const FETCH_BYTES: i32 = 16 << 20;
+const PARTITION_BYTES: i32 = 1 << 20;
+/// What the records of one batch may take when decompressed.
+const BATCH_MAX_BYTES: usize = 256 << 20;
+
+/// Offsets, by partition.
+pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
+
+/// Takes each record with its partition and its batch, in the order of the partition.
+pub(super) trait Take: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure> {}
+
+impl<F: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure>> Take for F {}
+
+/// Returns the offsets that each partition has now: up to its oldest open transaction, or else all.
+pub(super) async fn ranges(client: &mut Client, name: &str, is_stable: bool) -> Result<Ranges, Failure> {
+    client.set_reads_committed(is_stable);
+    let found = patiently(client, async |client| {
+        let topic = client.topic(name, false).await?;
+        let all: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
+        let start = client.list_offsets(&topic, &all, OffsetSpec::Start).await?;
+        let end = client.list_offsets(&topic, &all, OffsetSpec::End).await?;
+        Ok(all.into_iter().map(|index| (index, start[&index].offset..end[&index].offset)).collect())
+    });
+    let found = found.await;
+    client.set_reads_committed(false);
+    found
+}
+
+/// How many offsets the ranges have.
+pub(super) fn offsets(ranges: &Ranges) -> u64 {
+    ranges.values().map(|range| distance(range.start, range.end)).fold(0, u64::saturating_add)
+}
+
+fn distance(from: i64, to: i64) -> u64 {
+    u64::try_from(to.saturating_sub(from)).unwrap_or(0)
+}
+
+pub(super) struct Scan<'a> {
+    name: String,
+    topic: MetadataResponseTopic,
+    progress: &'a Progress,
+    left: Ranges,
+    /// The partitions of which something has been read.
+    begun: BTreeSet<i32>,
+    has_gaps: bool,
+    advanced_at: Instant,
+}
+
+impl<'a> Scan<'a> {
+    /// `progress` advances by one for each offset.
+    pub(super) fn new(topic: MetadataResponseTopic, progress: &'a Progress) -> Self {
+        let name = topic.name.as_deref().unwrap_or_default().to_owned();
+        let (left, begun) = (Ranges::new(), BTreeSet::new());
+        Self { name, topic, progress, left, begun, has_gaps: false, advanced_at: Instant::now() }
+    }
+
+    /// Reads these offsets. Returns whether compaction has removed any of them.
+    pub(super) async fn read(
+        &mut self,
+        client: &mut Client,
+        of: Ranges,
+        take: &mut impl Take,
+    ) -> Result<bool, Failure> {
+        (self.left, self.has_gaps, self.advanced_at) = (of, false, Instant::now());
+        loop {
+            self.left.retain(|_, range| !range.is_empty());
+            let Some((partition, next)) = self.left.first_key_value().map(|(index, range)| (*index, range.start))
+            else {
+                return Ok(self.has_gaps);
+            };
+            let before = self.advanced_at;
+            let trouble = match self.fetch(client, take).await {
+                Ok(()) if self.advanced_at != before => continue,
+                Ok(()) => self.damaged(partition, &format!("the broker returns nothing at offset {next}")),
+                Err(Failure::Client(error)) if error.is_retriable() => error.into(),
+                Err(failure) => return Err(failure),
+            };
+            // Twice the timeout, so that a request that has timed out is tried again.
+            if self.advanced_at.elapsed() >= 2 * client.timeout() {
+                return Err(trouble);
+            }
+            sleep(RETRY_PAUSE).await;
+            let topic = client.topic(&self.name, false).await?;
+            if topic.topic_id != self.topic.topic_id {
+                return Err(self.damaged(partition, &"the topic was deleted and created again meanwhile"));
+            }
+            self.topic = topic;
+        }
+    }
+
+    /// Fetches once from each leader.
+    async fn fetch(&mut self, client: &mut Client, take: &mut impl Take) -> Result<(), Failure> {
+        let leaders = group_by_leader(&self.topic, &self.left.keys().copied().collect::<Vec<_>>())?;
+        let requests = leaders.into_iter().map(|(leader, partitions)| (leader, self.request(&partitions))).collect();
+        let timeout = client.timeout();
+        for (_, response) in client.ask_each(requests, timeout).await {
+            let response = response?;
+            ClientError::check(&format!("Fetch of topic {}", self.name), response.error_code, None)?;
+            for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+                let index = data.partition_index;
+                let Some(range) = self.left.get(&index).cloned() else { continue };
+                let next = match data.error_code {
+                    ErrorCode::OFFSET_OUT_OF_RANGE => self.new_start(client, index, range.start).await?,
+                    // Kafka's clients retry this error. That would never end, since the damage stays.
+                    ErrorCode::CORRUPT_MESSAGE => {
+                        return Err(self.damaged(index, &format!("the broker's copy is damaged at {}", range.start)));
+                    }
+                    code => {
+                        ClientError::check(&format!("Fetch of partition {index} of topic {}", self.name), code, None)?;
+                        self.hand_out(data, &range, take)?
+                    }
+                };
+                if next > range.start {
+                    self.progress.advance(distance(range.start, next.min(range.end)));
+                    self.left.insert(index, next..range.end);
+                    self.advanced_at = Instant::now();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn request(&self, partitions: &[i32]) -> FetchRequest {
+        let partition = |index: &i32| FetchPartition {
+            partition: *index,
+            fetch_offset: self.left[index].start,
+            partition_max_bytes: PARTITION_BYTES,
+            ..FetchPartition::default()
+        };
+        FetchRequest {
+            max_wait_ms: 100,
+            isolation_level: 1,
+            min_bytes: 1,
+            max_bytes: FETCH_BYTES,
+            topics: vec![FetchTopic {
+                topic: self.name.as_str().into(),
+                topic_id: self.topic.topic_id,
+                partitions: partitions.iter().map(partition).collect(),
+            }],
+            ..FetchRequest::default()
+        }
+    }
+
+    /// Returns where a partition begins after retention has moved on. Once it is begun, that would leave a hole.
+    async fn new_start(&self, client: &mut Client, index: i32, wanted: i64) -> Result<i64, Failure> {
+        let start = client.list_offsets(&self.topic, &[index], OffsetSpec::Start).await?[&index].offset;
+        if self.begun.contains(&index) || start <= wanted {
+            let problem = format!("offset {wanted} was deleted before it was read: raise the retention and try again");
+            return Err(self.damaged(index, &problem));
+        }
+        Ok(start)
+    }
+
+    /// Hands out the records of an answer. Returns the offset behind them.
+    fn hand_out(&mut self, data: PartitionData, range: &Range<i64>, take: &mut impl Take) -> Result<i64, Failure> {
+        let index = data.partition_index;
+        let mut aborted = Aborted::new(data.aborted_transactions.unwrap_or_default());
+        let mut next = range.start;
+        for batch in Batches::new(data.records.map(Records::into_bytes).unwrap_or_default(), next) {
+            let (header, batch) = batch.map_err(|error| self.damaged(index, &error))?;
+            self.begun.insert(index);
+            self.has_gaps |= header.base_offset > next || header.record_count <= header.last_offset_delta;
+            next = header.next_offset();
+            if !aborted.hides(&header) && header.record_count > 0 {
+                for record in read_records(&batch, BATCH_MAX_BYTES).map_err(|error| self.damaged(index, &error))? {
+                    let record = record.map_err(|error| self.damaged(index, &error))?;
+                    if range.contains(&record.offset) {
+                        take(index, &header, record)?;
+                    }
+                }
+            }
+            if next >= range.end {
+                break;
+            }
+        }
+        Ok(next)
+    }
+
+    fn damaged(&self, partition: i32, problem: &impl ToString) -> Failure {
+        Failure::Data { what: format!("partition {partition} of topic {}", self.name), problem: problem.to_string() }
+    }
+}
