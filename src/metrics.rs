@@ -7,12 +7,16 @@
 mod cluster;
 mod compaction;
 mod groups;
+pub mod otlp;
+pub mod report;
+mod resources;
 mod security;
 mod transactions;
 
 pub use cluster::{ClusterFigures, Lag};
 pub use compaction::{CompactionFigures, CompactionMetrics};
 pub use groups::{GroupFigures, GroupPosition};
+pub use resources::{DiskFigures, Origin, ProcessFigures};
 pub use security::SecurityMetrics;
 pub use transactions::TransactionFigures;
 
@@ -101,6 +105,8 @@ pub struct Metrics {
     sent_bytes: Counter,
     produce_batches: Counter,
     produce_bytes: Counter,
+    /// Records in the batches that producers handed in.
+    pub produce_records: Counter,
     /// Batches that an idempotent producer sent again and that were answered with their first offset.
     pub produce_duplicate_batches: Counter,
     fetch_bytes: Counter,
@@ -129,6 +135,8 @@ pub struct Metrics {
     groups: Arc<groups::Groups>,
     cluster: Arc<cluster::Cluster>,
     transactions: Arc<transactions::Transactions>,
+    resources: resources::Resources,
+    history: report::History,
 }
 
 /// What is counted of syncs.
@@ -201,6 +209,7 @@ impl Metrics {
             sent_bytes,
             produce_batches,
             produce_bytes,
+            produce_records: counter(&mut registry, "produce_records", "Records handed in by producers"),
             produce_duplicate_batches,
             fetch_bytes,
             flushes,
@@ -218,6 +227,8 @@ impl Metrics {
             groups: collector(&mut registry),
             cluster: collector(&mut registry),
             transactions: collector(&mut registry),
+            resources: resources::Resources::register(&mut registry),
+            history: report::History::default(),
             registry,
         }
     }
@@ -227,6 +238,35 @@ impl Metrics {
     pub fn with_security(mut self, security: &SecurityMetrics) -> Self {
         security.register(&mut self.registry);
         self
+    }
+
+    /// The same metrics, which tell whose they are.
+    #[must_use]
+    pub fn with_origin(mut self, origin: Origin) -> Self {
+        self.resources.set_origin(&mut self.registry, origin);
+        self
+    }
+
+    /// Whose metrics these are, if they were told.
+    #[must_use]
+    pub fn origin(&self) -> Option<&Origin> {
+        self.resources.origin.as_ref()
+    }
+
+    /// Shows these figures of the data disk from now on.
+    pub fn show_disk(&self, figures: DiskFigures) {
+        self.resources.disk.show(figures);
+    }
+
+    /// Shows these figures of the process from now on.
+    pub fn show_process(&self, figures: ProcessFigures) {
+        self.resources.process.show(figures);
+    }
+
+    /// Counts a push to the collector.
+    pub fn pushed(&self, is_taken: bool) {
+        self.resources.pushes.inc();
+        self.resources.pushes_failed.inc_by((!is_taken).into());
     }
 
     /// Shows these figures of consumer groups from now on.
@@ -242,6 +282,23 @@ impl Metrics {
     /// Shows these figures of transactions from now on.
     pub fn show_transactions(&self, figures: TransactionFigures) {
         self.transactions.show(figures);
+    }
+
+    /// What is remembered of the last hour.
+    #[must_use]
+    pub const fn history(&self) -> &report::History {
+        &self.history
+    }
+
+    /// Remembers the rates of the time `since` the last call.
+    pub fn note_rates(&self, now_ms: i64, since: Duration) {
+        let requests = self.apis.rows.iter().map(|row| row.requests.get()).sum();
+        let (produced_bytes, fetched_bytes) = (self.produce_bytes.get(), self.fetch_bytes.get());
+        self.history.note_totals(
+            now_ms,
+            since.as_secs_f64(),
+            report::Totals { produced_bytes, fetched_bytes, requests },
+        );
     }
 
     /// Counts a request of this API.
@@ -306,7 +363,9 @@ impl Metrics {
     #[must_use]
     pub fn encode(&self) -> String {
         let mut out = String::new();
-        text::encode(&mut out, &self.registry).expect("writing into a string does not fail");
+        text::encode_registry(&mut out, &self.registry)
+            .and_then(|()| text::encode(&mut out, &self.resources.of_process))
+            .expect("writing into a string does not fail");
         out
     }
 }

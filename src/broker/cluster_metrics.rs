@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::controller::ControllerHandle;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, PartitionId, PartitionIndex};
+use crate::machine::controller::Controller;
 use crate::metrics::{ClusterFigures, Lag, Metrics};
 use crate::raft::Node;
 use crate::replica::{Replica, ReplicaSet};
@@ -48,17 +49,57 @@ impl ClusterCounter {
             .into_iter()
             .map(|(broker, (partitions, entries_max))| (broker.0, Lag { partitions: count(partitions), entries_max }));
         let (suspicions, elections) = node.counted();
+        let heard: BTreeSet<BrokerId> = brokers.iter().copied().filter(|broker| is_heard(*broker)).collect();
+        let peers = brokers.iter().filter(|broker| **broker != node.me()).map(|broker| (broker.0, is_heard(*broker)));
         self.metrics.show_cluster(ClusterFigures {
+            peers: peers.collect(),
             brokers: count(brokers.len()),
-            brokers_heard: count(brokers.into_iter().filter(|broker| is_heard(*broker)).count()),
+            brokers_heard: count(heard.len()),
             is_controller: self.controller.leads(),
             led: count(led.len()),
             leaderless: count(leaderless),
             under_replicated: count(led.iter().filter(lacks).count()),
             moving: count(led.iter().filter(is_moving).count()),
+            rebuilding: count(led.iter().filter(|replica| self.is_rebuilding(replica.id())).count()),
             lag: lag.collect(),
             suspicions,
             elections,
+            ..self.count_all_partitions(&heard)
         });
     }
+
+    /// A move that was asked for has replicas to go back to. One that makes up for a lost replica has none.
+    fn is_rebuilding(&self, id: PartitionId) -> bool {
+        self.controller.read(|controller| {
+            controller.pending_move(id).is_some_and(|moving| {
+                !moving.lost_voters.is_empty() || (moving.original_replicas.is_none() && !moving.adding.is_empty())
+            })
+        })
+    }
+
+    /// Counts the topics and partitions of the whole cluster, and no other figure.
+    fn count_all_partitions(&self, heard: &BTreeSet<BrokerId>) -> ClusterFigures {
+        self.controller.read(|controller| {
+            let mut figures = ClusterFigures::default();
+            for topic in controller.topics() {
+                figures.topics += 1;
+                for (at, _) in (0..).zip(&topic.partitions) {
+                    let id = PartitionId { topic: topic.id, partition: PartitionIndex(at) };
+                    // A leader goes on claiming a partition whose majority is away, though it serves nothing.
+                    let is_led = self.node.leader(id).is_some() && !lacks_majority(controller, id, heard);
+                    figures.partitions += 1;
+                    figures.partitions_leaderless += u64::from(!is_led);
+                }
+            }
+            figures
+        })
+    }
+}
+
+fn lacks_majority(controller: &Controller, id: PartitionId, heard: &BTreeSet<BrokerId>) -> bool {
+    let (adding, removing) = controller.pending_move(id).map_or((&[][..], &[][..]), |it| (&it.adding, &it.removing));
+    let staying = controller.replicas(id).unwrap_or_default().iter().filter(|replica| !adding.contains(replica));
+    let voters = staying.chain(removing);
+    let away = voters.clone().filter(|voter| !heard.contains(&voter.broker)).count();
+    away > 0 && away * 2 >= voters.count()
 }

@@ -1,18 +1,14 @@
 //! An issuer's public keys, from a file or a URL. While the issuer is away, the last ones stay in use.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::{Request, Uri, header};
-use hyper_util::rt::TokioIo;
-use rustls::ClientConfig;
-use tokio::time::{Instant, timeout};
+use hyper::Request;
+use tokio::time::Instant;
 
-use super::reloaded::{FILE_BYTES_MAX, Reloaded};
-use super::tls;
+use super::http::{Endpoint, Failure};
+use super::reloaded::Reloaded;
 use super::token::{Claims, Keys, Refused};
 use crate::config::Oauth;
 use crate::ids::Timestamp;
@@ -37,9 +33,7 @@ enum Source {
 }
 
 struct Remote {
-    url: Uri,
-    tls: Option<Arc<ClientConfig>>,
-    network: Arc<dyn Network>,
+    endpoint: Endpoint,
     keys: Mutex<Arc<Keys>>,
     /// When the last fetch ended, and whether it brought keys. Held during a fetch.
     last: tokio::sync::Mutex<Option<(Instant, bool)>>,
@@ -50,18 +44,11 @@ impl Issuer {
     pub(super) fn open(oauth: &Oauth, network: &Arc<dyn Network>) -> Result<Option<Self>, String> {
         let Some(place) = &oauth.jwks else { return Ok(None) };
         let source = if place.starts_with("https://") || place.starts_with("http://") {
-            let url = place.parse::<Uri>().ok().filter(|url| url.host().is_some()).ok_or("oauth.jwks: it is no URL")?;
-            let tls = place.starts_with("https://").then(|| tls::client_config(None, None)).transpose()?;
-            if tls.is_none() {
+            let endpoint = Endpoint::open("oauth.jwks", place, network)?;
+            if endpoint.is_plain() {
                 tracing::warn!("oauth.jwks is fetched without TLS: a host on the way can sign in as any user");
             }
-            Source::Url(Remote {
-                url,
-                tls,
-                network: Arc::clone(network),
-                keys: Mutex::default(),
-                last: Default::default(),
-            })
+            Source::Url(Remote { endpoint, keys: Mutex::default(), last: Default::default() })
         } else {
             let path = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")).unwrap_or(place);
             Source::File(Reloaded::open("oauth.jwks", vec![path.into()], |files| Keys::parse(&files[0]))?)
@@ -111,44 +98,19 @@ impl Remote {
             Some((at, is_good)) if at.elapsed() < if is_good { after } else { RETRY_AFTER } => return is_good,
             last => last.is_none_or(|(_, is_good)| is_good),
         };
-        let fetched = timeout(PATIENCE, Box::pin(self.fetch())).await.unwrap_or_else(|_| Err("no answer".into()));
+        let fetched = self.fetch().await;
         *last = Some((Instant::now(), fetched.is_ok()));
         match fetched {
             Ok(keys) => *self.keys.lock() = Arc::new(keys),
             Err(error) if before => {
-                tracing::warn!(host = self.url.host(), %error, "oauth.jwks cannot be fetched: the last keys stay in use");
+                tracing::warn!(host = self.endpoint.host(), %error, "oauth.jwks cannot be fetched: the last keys stay in use");
             }
             Err(_) => {}
         }
         last.is_some_and(|(_, is_good)| is_good)
     }
 
-    async fn fetch(&self) -> Result<Keys, Box<dyn Error + Send + Sync>> {
-        let (host, port) = (self.url.host().unwrap_or_default(), self.url.port_u16());
-        let address = format!("{host}:{}", port.unwrap_or(if self.tls.is_some() { 443 } else { 80 }));
-        let mut connection = self.network.connect(&address).await?;
-        if let Some(config) = &self.tls {
-            let name = tls::server_name(host.trim_matches(['[', ']']))?;
-            connection = tls::connect(Arc::clone(config), name, connection).await?;
-        }
-        let both = TokioIo::new(tokio::io::join(connection.reader, connection.writer));
-        let (mut sender, driver) = hyper::client::conn::http1::handshake(both).await?;
-        let request = Request::get(self.url.path_and_query().map_or("/", |path| path.as_str()))
-            .header(header::HOST, if port.is_some() { address.as_str() } else { host })
-            .header(header::USER_AGENT, "ottla")
-            .header(header::CONNECTION, "close")
-            .body(Empty::<Bytes>::new())?;
-        let (body, _) = tokio::join!(read_body(sender.send_request(request)), driver);
-        Ok(Keys::parse(&body?)?)
+    async fn fetch(&self) -> Result<Keys, Failure> {
+        Ok(Keys::parse(&self.endpoint.ask(Request::builder(), Bytes::new(), PATIENCE).await?)?)
     }
-}
-
-async fn read_body(
-    response: impl Future<Output = hyper::Result<hyper::Response<hyper::body::Incoming>>>,
-) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
-    let response = response.await?;
-    if !response.status().is_success() {
-        return Err(format!("the answer is {}", response.status()).into());
-    }
-    Ok(Limited::new(response.into_body(), FILE_BYTES_MAX).collect().await?.to_bytes())
 }

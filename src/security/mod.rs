@@ -5,10 +5,13 @@
 //!   [`authority`] (makes certificates).
 //! - SASL: [`sasl`] (the exchange), [`scram`], `passwords`, `token` and `jwks` (OAUTHBEARER).
 //! - [`audit`]: the queue of audit lines. [`buckets`]: rates. `reloaded`: what is read from files that change.
+//! - Requests to others: `http`, for `jwks` and for the `collector` of metrics.
 
 pub mod audit;
 pub mod authority;
 pub mod buckets;
+mod collector;
+pub(crate) mod http;
 mod jwks;
 mod passwords;
 pub mod peers;
@@ -21,6 +24,7 @@ mod subject;
 pub mod tls;
 mod token;
 
+pub use collector::Collector;
 pub use passwords::ADMIN;
 pub use principal::Principal;
 pub use state::Security;

@@ -8,6 +8,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::audit::Audit;
 use super::buckets::Buckets;
+use super::collector::Collector;
 use super::jwks::Issuer;
 use super::passwords::Passwords;
 use super::peers::{Callers, SecureNetwork};
@@ -38,6 +39,8 @@ pub struct Security {
     pub peer_network: Arc<dyn Network>,
     /// The network for the admin port.
     pub admin_network: Arc<dyn Network>,
+    /// Where metrics are pushed, if anywhere.
+    pub collector: Option<Arc<Collector>>,
     /// The principals that may do everything.
     pub super_users: Vec<String>,
     /// The mechanisms that SASL listeners offer.
@@ -84,6 +87,7 @@ impl Security {
         Ok(Self {
             peer_network: secure(brokers)?,
             admin_network: secure(config.admin.tls.then_some(Callers::All))?,
+            collector: Collector::open(config, network)?.map(Arc::new),
             certificates,
             rules: config.tls.principal_rules.clone(),
             passwords: Passwords::open(config.security.admin_password.as_ref())?,
@@ -161,7 +165,9 @@ impl Security {
 
     /// Keeps certificates, secrets and keys current. Returns at once if there are none.
     pub async fn keep_current(self: Arc<Self>) {
-        let has_secrets = self.passwords.admin.is_some() || self.admin_token.is_some();
+        let has_secrets = self.passwords.admin.is_some()
+            || self.admin_token.is_some()
+            || self.collector.as_deref().is_some_and(Collector::has_secret);
         if self.certificates.is_none() && self.issuer.is_none() && !has_secrets {
             return;
         }
@@ -191,6 +197,7 @@ impl Security {
             self.passwords.admin.as_ref().map(Reloaded::reload),
             self.admin_token.as_ref().map(Reloaded::reload),
             self.issuer.as_ref().map(Issuer::reload),
+            self.collector.as_deref().map(Collector::reload),
         ];
         reloaded.into_iter().map(|is_used| i64::from(is_used == Some(false))).sum()
     }
@@ -201,8 +208,14 @@ impl Security {
         let left = expiry - self.clock.now().0 / 1000;
         let days = left.div_euclid(DAY_SECONDS);
         if left < WARN_WITHIN_SECONDS && warned_on.replace(days) != Some(days) {
-            let what = if left < 0 { "has expired, and clients refuse it" } else { "expires soon" };
-            tracing::warn!(days_left = days, "this broker's certificate {what}: replace its files");
+            if left < 0 {
+                tracing::warn!(
+                    days_left = days,
+                    "this broker's certificate has expired, and clients refuse it: replace its files"
+                );
+            } else {
+                tracing::warn!(days_left = days, "this broker's certificate expires soon: replace its files");
+            }
         }
     }
 }

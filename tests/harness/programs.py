@@ -1,7 +1,7 @@
 """Installs what the tests drive: clients, in pinned versions, under ${XDG_CACHE_HOME:-~/.cache}/ottla-tests.
 
-Everything comes from a package registry (apt, PyPI, Maven, npm, Go's, crates.io); so do the tools that build it, where
-a distribution's are too old. What cannot be installed raises: nothing is skipped.
+Everything comes from a package registry (apt, conda-forge, PyPI, Maven, npm, Go's, crates.io); so do the tools that
+build it, where a distribution's are too old. What cannot be installed raises: nothing is skipped.
 """
 
 from __future__ import annotations
@@ -94,15 +94,28 @@ def venv(*packages: str) -> Path:
     return home
 
 
+def conda(*packages: str) -> Path:
+    """An environment of its own with these packages of conda-forge."""
+    name = hashlib.sha256(" ".join(packages).encode()).hexdigest()[:12]
+    home = CACHE / f"conda-{name}"
+    with locked("conda"):
+        if not (home / "complete").exists():
+            shutil.rmtree(home, ignore_errors=True)
+            channel = ["--override-channels", "-c", "conda-forge"]
+            loud("micromamba", "create", "-q", "-y", "-p", str(home), *channel, *packages)
+            (home / "complete").touch()
+    return home
+
+
 @functools.cache
 def python() -> str:
     """A Python interpreter that has the Python clients."""
     return str(venv(*PYTHON_CLIENTS) / "bin" / "python")
 
 
-def enter_python() -> None:
-    """Run the calling script again under `python()` unless it does already."""
-    wanted = python()
+def enter_python(*more: str) -> None:
+    """Run the calling script again under `python()`, or one with more packages, unless it does already."""
+    wanted = str(venv(*PYTHON_CLIENTS, *more) / "bin" / "python")
     if Path(sys.prefix) != Path(wanted).parent.parent:
         os.execv(wanted, [wanted, *sys.argv])
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable
@@ -23,12 +24,8 @@ Link = tuple[int, int]
 
 def inode_of(port: int, to: int) -> str:
     """The socket of the connection from one port of this machine to another, as the kernel numbers it."""
-    for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
-        fields = line.split()
-        here, there = (int(address.rsplit(":", 1)[1], 16) for address in fields[1:3])
-        if (here, there) == (port, to):
-            return fields[9]
-    return ""
+    found = re.search(rf":{port:04X} \w+:{to:04X}(?: +\S+){{6}} +(\d+)", Path("/proc/net/tcp").read_text())
+    return found[1] if found else ""
 
 
 def holds(pid: int, inode: str) -> bool:
@@ -81,7 +78,8 @@ class Forwarder:
             caller.broker = next((broker for broker, pid in self.pids.items() if holds(pid, caller.inode)), 0)
 
     async def accept(self, broker: int, port: int, target: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        caller = Caller(inode_of(writer.get_extra_info("peername")[1], port))
+        # With many sockets on the machine this takes long, and the beats on other links must not wait for it.
+        caller = Caller(await asyncio.to_thread(inode_of, writer.get_extra_info("peername")[1], port))
         self.find(caller)
         self.callers.append(caller)
         try:

@@ -1,0 +1,445 @@
+# promtool test rules config/monitoring/alerts-test.yml
+#
+# Each alert fires, not too early, and not for a near miss. The checks ask for ALERTS, so that they repeat no texts.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: "OttlaClusterDown: no broker answers; one of two is enough; another product's job is left alone"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: 0x9}
+      - {series: 'up{job="ottla-other", instance="a"}', values: 0x9}
+      - {series: 'up{job="ottla-other", instance="b"}', values: 1x9}
+      - {series: 'ottla_build_info{job="ottla-other", instance="b"}', values: 1x9}
+      - {series: 'up{job="node", instance="a"}', values: 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaClusterDown", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+
+  - name: "OttlaClusterDown: brokers that push fall silent, until that is an hour ago"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_build_info{job="shop/ottla", instance="a"}', values: 1x5}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaClusterDown", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{job="shop/ottla"}', value: 1}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples: []
+
+  - name: "OttlaBrokerDown: away for long, but not for a restart"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: 0x9}
+      - {series: 'up{job="ottla", instance="b"}', values: 1 0 0 1x6}
+      - {series: 'up{job="node", instance="a"}', values: 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaBrokerDown", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaBrokerNotHeard: one broker for long, but not one after the other"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_cluster_peer_heard{job="ottla", instance="a", broker="3"}', values: 0x9}
+      - {series: 'ottla_cluster_peer_heard{job="ottla-other", instance="a", broker="2"}', values: 0 0 1x7}
+      - {series: 'ottla_cluster_peer_heard{job="ottla-other", instance="a", broker="3"}', values: 1 1 0 0 1x5}
+    promql_expr_test:
+      - expr: &firing group by (job, broker) (ALERTS{alertname="OttlaBrokerNotHeard", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="ottla", broker="3"}', value: 1}
+
+  - name: "OttlaNoController: no broker leads the metadata; the leader of another cluster does not count"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_cluster_controller{job="ottla", instance="a"}', values: 0x9}
+      - {series: 'ottla_cluster_controller{job="ottla-other", instance="a"}', values: 0x9}
+      - {series: 'ottla_cluster_controller{job="ottla-other", instance="b"}', values: 1x9}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaNoController", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+
+  - name: "OttlaPartitionsLeaderless: all brokers say so; one that is cut off does not count"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_cluster_partitions_leaderless{job="ottla", instance="a"}', values: 2x9}
+      - {series: 'ottla_cluster_partitions_leaderless{job="ottla-other", instance="a"}', values: 9x9}
+      - {series: 'ottla_cluster_partitions_leaderless{job="ottla-other", instance="b"}', values: 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaPartitionsLeaderless", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+
+  - name: "OttlaPartitionsUnderReplicated: a replica is away or rebuilt, but does not just move"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_partitions_under_replicated{job="ottla", instance="a"}', values: 3x9}
+      - {series: 'ottla_partitions_moving{job="ottla", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_rebuilding{job="ottla", instance="a"}', values: 0x9}
+      - {series: 'ottla_partitions_under_replicated{job="ottla-rebuilt", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_moving{job="ottla-rebuilt", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_rebuilding{job="ottla-rebuilt", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_under_replicated{job="ottla-other", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_moving{job="ottla-other", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_rebuilding{job="ottla-other", instance="a"}', values: 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaPartitionsUnderReplicated", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+          - {labels: '{job="ottla-rebuilt"}', value: 1}
+
+  - name: "OttlaTooFewReplicas: refusals go on; a burst and other errors do not count"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_kafka_request_errors_total{job="ottla", instance="a", error="NOT_ENOUGH_REPLICAS"}', values: 0+5x20}
+      - {series: 'ottla_kafka_request_errors_total{job="ottla-other", instance="a", error="NOT_ENOUGH_REPLICAS"}', values: 0 0 50x18}
+      - {series: 'ottla_kafka_request_errors_total{job="ottla-other", instance="a", error="NOT_LEADER_OR_FOLLOWER"}', values: 0+5x20}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaTooFewReplicas", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+
+  - name: "OttlaMoveTakesLong: six hours, but not five"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_partitions_moving{job="ottla", instance="a"}', values: 1x400}
+      - {series: 'ottla_partitions_moving{job="ottla-other", instance="a"}', values: 8x300 0x100}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaMoveTakesLong", alertstate="firing"})
+        eval_time: 5h
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6h5m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+
+  - name: "OttlaClusterIdsDiffer: a broker comes back with another id; two jobs may differ"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_broker_info{job="ottla", instance="a", cluster_id="x"}', values: 1x5 stale}
+      - {series: 'ottla_broker_info{job="ottla", instance="a", cluster_id="y"}', values: _x7 1x90}
+      - {series: 'ottla_broker_info{job="ottla-other", instance="a", cluster_id="z"}', values: 1x90}
+    promql_expr_test:
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaClusterIdsDiffer", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{job="ottla"}', value: 1}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples: []
+
+  - name: "OttlaBrokerRestarts: four starts, but not three, nor those of another product"
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="ottla", instance="a"}', values: 1 2 3 4 5x9}
+      - {series: 'ottla_build_info{job="ottla", instance="a"}', values: 1x12}
+      - {series: 'process_start_time_seconds{job="ottla", instance="b"}', values: 1 2 3 4x9}
+      - {series: 'ottla_build_info{job="ottla", instance="b"}', values: 1x12}
+      - {series: 'process_start_time_seconds{job="node", instance="a"}', values: 1+1x12}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaBrokerRestarts", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaPartitionsOffline: a replica stays offline"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_partitions_offline{job="ottla", instance="a"}', values: 1x60}
+      - {series: 'ottla_partitions_offline{job="ottla", instance="b"}', values: 0x60}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaPartitionsOffline", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaDiskLow: 14% are free, but not 16%"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_disk_free_bytes{job="ottla", instance="a"}', values: 14x60}
+      - {series: 'ottla_disk_free_bytes{job="ottla", instance="b"}', values: 16x60}
+      - {series: 'ottla_disk_size_bytes{job="ottla", instance="a"}', values: 100x60}
+      - {series: 'ottla_disk_size_bytes{job="ottla", instance="b"}', values: 100x60}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDiskLow", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaDiskFull: only the reserve is left, or writes are refused"
+    interval: 30s
+    input_series:
+      - {series: 'ottla_disk_free_bytes{job="ottla", instance="a"}', values: 16000000x9}
+      - {series: 'ottla_disk_free_bytes{job="ottla", instance="b"}', values: 17000000x9}
+      - {series: 'ottla_disk_size_bytes{job="ottla", instance="a"}', values: 1000000000x60}
+      - {series: 'ottla_disk_size_bytes{job="ottla", instance="b"}', values: 1000000000x60}
+      - {series: 'ottla_log_storage_full_total{job="ottla", instance="c"}', values: 0+1x18}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDiskFull", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+          - {labels: '{job="ottla", instance="c"}', value: 1}
+
+  - name: "OttlaDiskSlow: two syncs in a hundred are slow, but not one in two hundred"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_log_flush_duration_seconds_bucket{job="ottla", instance="a", le="0.5"}', values: 0+196x30}
+      - {series: 'ottla_log_flush_duration_seconds_bucket{job="ottla", instance="a", le="1.0"}', values: 0+200x30}
+      - {series: 'ottla_log_flush_duration_seconds_bucket{job="ottla", instance="a", le="+Inf"}', values: 0+200x30}
+      - {series: 'ottla_log_flush_duration_seconds_bucket{job="ottla", instance="b", le="0.5"}', values: 0+199x30}
+      - {series: 'ottla_log_flush_duration_seconds_bucket{job="ottla", instance="b", le="1.0"}', values: 0+200x30}
+      - {series: 'ottla_log_flush_duration_seconds_bucket{job="ottla", instance="b", le="+Inf"}', values: 0+200x30}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDiskSlow", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaDamageFound: by a running broker or by a start, until that is an hour ago; a start alone is nothing"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_log_corrupt_ranges_total{job="ottla", instance="a"}', values: 0x4 1x90}
+      - {series: 'ottla_log_rewritten_entries_total{job="ottla", instance="a"}', values: 0x95}
+      - {series: 'process_start_time_seconds{job="ottla", instance="a"}', values: 1x95}
+      - {series: 'ottla_log_corrupt_ranges_total{job="ottla", instance="b"}', values: 1x95}
+      - {series: 'ottla_log_rewritten_entries_total{job="ottla", instance="b"}', values: 0x95}
+      - {series: 'process_start_time_seconds{job="ottla", instance="b"}', values: 1x4 2x90}
+      - {series: 'ottla_log_corrupt_ranges_total{job="ottla", instance="c"}', values: 0x95}
+      - {series: 'ottla_log_rewritten_entries_total{job="ottla", instance="c"}', values: 0x4 1x90}
+      - {series: 'process_start_time_seconds{job="ottla", instance="c"}', values: 1x95}
+      - {series: 'ottla_log_corrupt_ranges_total{job="ottla", instance="d"}', values: 0x95}
+      - {series: 'ottla_log_rewritten_entries_total{job="ottla", instance="d"}', values: 0x95}
+      - {series: 'process_start_time_seconds{job="ottla", instance="d"}', values: 1x4 2x90}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDamageFound", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+          - {labels: '{job="ottla", instance="b"}', value: 1}
+          - {labels: '{job="ottla", instance="c"}', value: 1}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples: []
+
+  - name: "OttlaDamageNotMended: damage stays, and is not mended in a minute"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_log_damaged_ranges{job="ottla", instance="a"}', values: 1x9}
+      - {series: 'ottla_log_damaged_ranges{job="ottla", instance="b"}', values: 0 1 0x7}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDamageNotMended", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaCompactionBlocked: a log stays blocked"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_compaction_blocked{job="ottla", instance="a"}', values: 1x60}
+      - {series: 'ottla_compaction_blocked{job="ottla", instance="b"}', values: 0x60}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaCompactionBlocked", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaConnectionsRefused: refusals go on; a burst does not count"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_kafka_connections_refused_total{job="ottla", instance="a"}', values: 0+5x20}
+      - {series: 'ottla_kafka_connections_refused_total{job="ottla", instance="b"}', values: 0 0 50x18}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaConnectionsRefused", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaGroupStuck: records wait; not for a group that reads, nor one behind a marker"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_group_lag_max_records{job="ottla", instance="a", group="g", topic="t"}', values: 2x20}
+      - {series: 'ottla_group_committed_records{job="ottla", instance="a", group="g", topic="t"}', values: 7x20}
+      - {series: 'ottla_group_lag_max_records{job="ottla", instance="a", group="reads", topic="t"}', values: 500x20}
+      - {series: 'ottla_group_committed_records{job="ottla", instance="a", group="reads", topic="t"}', values: 7+1x20}
+      - {series: 'ottla_group_lag_max_records{job="ottla", instance="a", group="marker", topic="t"}', values: 1x20}
+      - {series: 'ottla_group_committed_records{job="ottla", instance="a", group="marker", topic="t"}', values: 7x20}
+    promql_expr_test:
+      - expr: &firing group by (job, group, topic) (ALERTS{alertname="OttlaGroupStuck", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{job="ottla", group="g", topic="t"}', value: 1}
+
+  - name: "OttlaGroupFarBehind: eleven minutes behind, but not nine, nor stuck"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_group_lag_records{job="ottla", instance="a", group="g", topic="t"}', values: 1100x40}
+      - {series: 'ottla_group_committed_records{job="ottla", instance="a", group="g", topic="t"}', values: 0+100x40}
+      - {series: 'ottla_group_lag_records{job="ottla", instance="a", group="near", topic="t"}', values: 900x40}
+      - {series: 'ottla_group_committed_records{job="ottla", instance="a", group="near", topic="t"}', values: 0+100x40}
+      - {series: 'ottla_group_lag_records{job="ottla", instance="a", group="stuck", topic="t"}', values: 1100x40}
+      - {series: 'ottla_group_committed_records{job="ottla", instance="a", group="stuck", topic="t"}', values: 7x40}
+    promql_expr_test:
+      - expr: &firing group by (job, group, topic) (ALERTS{alertname="OttlaGroupFarBehind", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 24m
+        exp_samples:
+          - {labels: '{job="ottla", group="g", topic="t"}', value: 1}
+
+  - name: "OttlaTransactionHangs: beyond the longest timeout"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_last_stable_held_max_seconds{job="ottla", instance="a"}', values: 901x60}
+      - {series: 'ottla_last_stable_held_max_seconds{job="ottla", instance="b"}', values: 900x60}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaTransactionHangs", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaTransactionUnfinished: beyond the longest timeout"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_transactions_oldest_age_seconds{job="ottla", instance="a"}', values: 901x60}
+      - {series: 'ottla_transactions_oldest_age_seconds{job="ottla", instance="b"}', values: 900x60}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaTransactionUnfinished", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaCertificateExpires: in 13 days, but not in 15, nor without a certificate"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_security_certificate_expiry_timestamp_seconds{job="ottla", instance="a"}', values: 1123200x60}
+      - {series: 'ottla_security_certificate_expiry_timestamp_seconds{job="ottla", instance="b"}', values: 1296000x60}
+      - {series: 'ottla_security_certificate_expiry_timestamp_seconds{job="ottla", instance="c"}', values: 0x9}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaCertificateExpires", alertstate="firing"})
+        eval_time: 30s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaSecretsUnusable: files stay unusable"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_security_files_unusable{job="ottla", instance="a"}', values: 1x60}
+      - {series: 'ottla_security_files_unusable{job="ottla", instance="b"}', values: 0x60}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaSecretsUnusable", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaIssuerUnreachable: fetches go on failing"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_security_keys_unreachable{job="ottla", instance="a"}', values: 1x60}
+      - {series: 'ottla_security_keys_unreachable{job="ottla", instance="b"}', values: 0x60}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaIssuerUnreachable", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+
+  - name: "OttlaAuditLinesDropped: lines are dropped now, not long ago"
+    interval: 1m
+    input_series:
+      - {series: 'ottla_audit_dropped_total{job="ottla", instance="a"}', values: 0x4 3x30}
+      - {series: 'ottla_audit_dropped_total{job="ottla", instance="b"}', values: 3x35}
+    promql_expr_test:
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaAuditLinesDropped", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{job="ottla", instance="a"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples: []

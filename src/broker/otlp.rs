@@ -1,0 +1,74 @@
+//! Pushes the metrics to a collector (`admin.otlp`).
+//!
+//! One push at a time, and none is kept or repeated: counters and histograms count from the start, so the next push
+//! makes up for one that was lost. The broker's stop does not wait for a push.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::partitions::Partitions;
+use super::tasks::stopped;
+use crate::admin::Health;
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::metrics::{Metrics, Origin, otlp};
+use crate::security::{Collector, Security};
+
+struct Pusher {
+    collector: Arc<Collector>,
+    health: Arc<dyn Health>,
+    metrics: Arc<Metrics>,
+    origin: Origin,
+    clock: Arc<dyn Clock>,
+}
+
+/// Pushes until `stop` turns true, if a collector is configured. `health` counts what is counted only on demand.
+pub(super) fn start(
+    config: &Config,
+    security: &Security,
+    partitions: &Partitions,
+    health: Arc<dyn Health>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let Partitions { metrics, clock, tasks, .. } = partitions;
+    let (Some(collector), Some(origin)) = (security.collector.clone(), metrics.origin().cloned()) else { return };
+    let pusher = Pusher { collector, health, metrics: Arc::clone(metrics), origin, clock: Arc::clone(clock) };
+    let every = Duration::from_secs(config.admin.otlp_seconds.max(1));
+    tasks.spawn(async move {
+        tokio::select! {
+            biased;
+            () = stopped(&mut stop) => {}
+            () = pusher.run(every) => {}
+        }
+    });
+}
+
+impl Pusher {
+    async fn run(&self, every: Duration) {
+        let (mut ticks, mut has_failed, host) = (interval(every), false, self.collector.host());
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let pushed = self.push().await;
+            self.metrics.pushed(pushed.is_ok());
+            match &pushed {
+                Err(error) if !has_failed => tracing::warn!(host, %error, "metrics cannot be pushed to admin.otlp"),
+                Ok(()) if has_failed => tracing::info!(host, "metrics are pushed to admin.otlp again"),
+                _ => {}
+            }
+            has_failed = pushed.is_err();
+        }
+    }
+
+    async fn push(&self) -> Result<(), String> {
+        self.health.update_metrics().await;
+        let request = otlp::request(&self.metrics.encode(), &self.origin, self.clock.now())?;
+        match otlp::rejected(&self.collector.push(request.into()).await?) {
+            0 => Ok(()),
+            points => Err(format!("the collector has rejected {points} points")),
+        }
+    }
+}

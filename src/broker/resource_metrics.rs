@@ -1,0 +1,111 @@
+//! The metrics of the data disk and of the process, counted whenever `/metrics` is read, off the runtime's threads.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::partitions::Partitions;
+use crate::log::disk::{Disk, Lane};
+use crate::metrics::{DiskFigures, Metrics, ProcessFigures};
+use crate::raft::blocking::on_disk;
+use crate::replica::ReplicaSet;
+
+/// How long a count may take. After that the last one is shown: a disk that hangs must not silence the metrics.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Counts what the broker uses of its machine.
+pub(super) struct ResourceCounter {
+    disk: Arc<dyn Disk>,
+    replicas: Arc<ReplicaSet>,
+    metrics: Arc<Metrics>,
+    /// Held by the job on the disk, so that a disk that hangs gathers no more of them.
+    turn: Arc<Mutex<()>>,
+}
+
+impl ResourceCounter {
+    pub(super) fn of(partitions: &Partitions) -> Self {
+        let Partitions { disk, replicas, metrics, .. } = partitions;
+        Self {
+            disk: Arc::clone(disk),
+            replicas: Arc::clone(replicas),
+            metrics: Arc::clone(metrics),
+            turn: Arc::default(),
+        }
+    }
+
+    pub(super) async fn count(&self) {
+        let process = timeout(PATIENCE, tokio::task::spawn_blocking(read_process));
+        if let (Ok(Ok(Some(figures))), _) = tokio::join!(process, timeout(PATIENCE, self.count_disk())) {
+            self.metrics.show_process(figures);
+        }
+    }
+
+    async fn count_disk(&self) {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let (disk, replicas, metrics) = (Arc::clone(&self.disk), Arc::clone(&self.replicas), Arc::clone(&self.metrics));
+        // The job shows its figures itself, so that those of a slow disk are there for the next scrape.
+        let count = move || {
+            if let Some(figures) = read_disk(&*disk, &replicas) {
+                metrics.show_disk(figures);
+            }
+            drop(turn);
+        };
+        // It fails only while the broker ends.
+        let _ = on_disk(&self.disk, Lane::Read, count).await;
+    }
+}
+
+fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskFigures> {
+    let space = disk.space().ok()?;
+    let mut figures = DiskFigures { size_bytes: space.total_bytes, free_bytes: space.free_bytes, ..Default::default() };
+    for replica in replicas.open() {
+        let log = replica.log();
+        figures.log_bytes += log.size_bytes();
+        figures.damaged_ranges += u64::try_from(log.damage().len() + log.cleaned_damage().len()).ok()?;
+    }
+    Some(figures)
+}
+
+/// `None` on a system without Linux's `/proc`.
+fn read_process() -> Option<ProcessFigures> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let number = |name: &str| -> Option<u64> {
+        status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+    };
+    let bytes = |name: &str| number(name).map(|kibibytes| kibibytes * 1024);
+    let resident_bytes = bytes("VmRSS:")?;
+    // The listing's own descriptor is among them.
+    let open_files = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1);
+    let ticks = cpu_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
+    Some(ProcessFigures {
+        cpu: Duration::from_millis((ticks * 1000).checked_div(rustix::param::clock_ticks_per_second())?),
+        resident_bytes,
+        // Kernels of sandboxes do not tell the kinds of pages apart.
+        anonymous_bytes: bytes("RssAnon:").unwrap_or(resident_bytes),
+        virtual_bytes: bytes("VmSize:")?,
+        threads: number("Threads:")?,
+        open_files: u64::try_from(open_files).ok()?,
+        files_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
+    })
+}
+
+/// The sum of the fields 14 and 15 of `/proc/self/stat`. The second is the program's name, which may hold anything.
+fn cpu_ticks(stat: &str) -> Option<u64> {
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(|field| field.parse::<u64>().ok());
+    Some(fields.next()?? + fields.next()??)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_on_cpus_is_found_whatever_the_program_is_called() {
+        assert_eq!(cpu_ticks("7 (a) b (c) S 1 7 7 0 -1 4194304 90 0 0 0 120 34 5 6 20 0"), Some(154));
+        assert_eq!(cpu_ticks("7 (ottla) S 1 7"), None);
+    }
+}

@@ -1,0 +1,145 @@
+//! Makes a request of OTLP from the text of `/metrics`.
+//!
+//! The registry shows its metrics only as text. Reading that has one merit: what is pushed cannot differ from what is
+//! scraped. Names stay whole, with unit and `_total`, so the same queries work for both.
+
+mod messages;
+
+use prost::Message as _;
+
+use super::resources::Origin;
+use crate::ids::Timestamp;
+use messages::{CUMULATIVE, Gauge, Histogram, HistogramDataPoint, KeyValue, Metric, NumberDataPoint, Sum};
+
+/// The times of each point, in nanoseconds since 1970.
+#[derive(Clone, Copy)]
+struct Span {
+    start: u64,
+    now: u64,
+}
+
+/// Returns an `ExportMetricsServiceRequest` in protobuf, with all that `text` shows.
+///
+/// # Errors
+/// The first line that is not as `Metrics::encode` writes them.
+pub fn request(text: &str, origin: &Origin, now: Timestamp) -> Result<Vec<u8>, String> {
+    let nanos = |time: Timestamp| u64::try_from(time.0).unwrap_or(0).saturating_mul(1_000_000);
+    // The clock may have been set back.
+    let span = Span { start: nanos(origin.started.min(now)), now: nanos(now) };
+    let mut metrics = Vec::new();
+    for line in text.split('\n') {
+        read_line(&mut metrics, line, span).ok_or_else(|| format!("a metric cannot be read: {line}"))?;
+    }
+    metrics.retain(has_points);
+    let attributes = vec![
+        KeyValue::new("service.name", "ottla"),
+        KeyValue::new("service.namespace", &origin.cluster_name),
+        KeyValue::new("service.instance.id", origin.broker.0.to_string()),
+        KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+        KeyValue::new("ottla.cluster.id", &origin.cluster_id),
+    ];
+    let resource = Some(messages::Resource { attributes });
+    let all = messages::ResourceMetrics { resource, scope_metrics: vec![messages::ScopeMetrics { metrics }] };
+    Ok(messages::Request { resource_metrics: vec![all] }.encode_to_vec())
+}
+
+/// Returns how many points a collector has not taken, by its answer. Some answer with other bytes than OTLP's.
+#[must_use]
+pub fn rejected(answer: &[u8]) -> i64 {
+    let partial = messages::Response::decode(answer).ok().and_then(|response| response.partial_success);
+    partial.map_or(0, |partial| partial.rejected_data_points)
+}
+
+fn has_points(metric: &Metric) -> bool {
+    metric.gauge.as_ref().is_some_and(|gauge| !gauge.data_points.is_empty())
+        || metric.sum.as_ref().is_some_and(|sum| !sum.data_points.is_empty())
+        || metric.histogram.as_ref().is_some_and(|histogram| !histogram.data_points.is_empty())
+}
+
+fn read_line(metrics: &mut Vec<Metric>, line: &str, span: Span) -> Option<()> {
+    if matches!(line, "" | "# EOF") {
+        return Some(());
+    }
+    let Some(comment) = line.strip_prefix("# ") else { return add_sample(metrics.last_mut()?, line, span) };
+    let (keyword, rest) = comment.split_once(' ')?;
+    let (name, said) = rest.split_once(' ')?;
+    if keyword == "HELP" {
+        metrics.push(Metric { name: name.to_owned(), description: said.to_owned(), ..Metric::default() });
+        return Some(());
+    }
+    let metric = metrics.last_mut()?;
+    match (keyword, said) {
+        ("TYPE", "gauge" | "info") => metric.gauge = Some(Gauge::default()),
+        ("TYPE", "counter") => {
+            metric.sum = Some(Sum { data_points: Vec::new(), aggregation_temporality: CUMULATIVE, is_monotonic: true });
+        }
+        ("TYPE", "histogram") => {
+            metric.histogram = Some(Histogram { data_points: Vec::new(), aggregation_temporality: CUMULATIVE });
+        }
+        ("UNIT", "seconds") => metric.unit = "s".to_owned(),
+        ("UNIT", "bytes") => metric.unit = "By".to_owned(),
+        ("UNIT", counted) => metric.unit = format!("{{{counted}}}"),
+        _ => return None,
+    }
+    Some(())
+}
+
+fn add_sample(metric: &mut Metric, line: &str, span: Span) -> Option<()> {
+    let (name, rest) = line.split_at(line.find(['{', ' '])?);
+    let (attributes, value) = labels(rest)?;
+    if let Some(histogram) = &mut metric.histogram {
+        return add_to_histogram(histogram, name.strip_prefix(&metric.name)?, attributes, value, span);
+    }
+    name.clone_into(&mut metric.name);
+    let as_double = Some(value.parse().ok()?);
+    let point = NumberDataPoint { start_time_unix_nano: 0, time_unix_nano: span.now, as_double, attributes };
+    match &mut metric.sum {
+        Some(sum) => sum.data_points.push(NumberDataPoint { start_time_unix_nano: span.start, ..point }),
+        None => metric.gauge.as_mut()?.data_points.push(point),
+    }
+    Some(())
+}
+
+/// The lines of one point stand together: its sum, its count, and its buckets in ascending order.
+fn add_to_histogram(to: &mut Histogram, part: &str, attributes: Vec<KeyValue>, value: &str, span: Span) -> Option<()> {
+    if part == "_sum" {
+        let (start_time_unix_nano, time_unix_nano, sum) = (span.start, span.now, Some(value.parse().ok()?));
+        to.data_points.push(HistogramDataPoint {
+            start_time_unix_nano,
+            time_unix_nano,
+            sum,
+            attributes,
+            ..Default::default()
+        });
+        return Some(());
+    }
+    let (point, count) = (to.data_points.last_mut()?, value.parse::<u64>().ok()?);
+    if part == "_count" {
+        point.count = count;
+        return Some(());
+    }
+    let bound: f64 = attributes.into_iter().find(|label| label.key == "le")?.value?.string_value?.parse().ok()?;
+    // A bucket of the text includes those below it; one of OTLP does not.
+    point.bucket_counts.push(count.checked_sub(point.bucket_counts.iter().sum())?);
+    point.explicit_bounds.extend(bound.is_finite().then_some(bound));
+    Some(())
+}
+
+/// Splits what follows a sample's name into its labels and its value.
+fn labels(mut rest: &str) -> Option<(Vec<KeyValue>, &str)> {
+    let mut labels = Vec::new();
+    while let Some(inside) = rest.strip_prefix(['{', ',']).filter(|inside| !inside.starts_with('}')) {
+        let (key, quoted) = inside.split_once("=\"")?;
+        let (mut value, mut characters) = (String::new(), quoted.chars());
+        loop {
+            match characters.next()? {
+                '"' => break,
+                '\\' => value.push(characters.next().map(|escaped| if escaped == 'n' { '\n' } else { escaped })?),
+                other => value.push(other),
+            }
+        }
+        labels.push(KeyValue::new(key, value));
+        rest = characters.as_str();
+    }
+    Some((labels, rest.trim_start_matches(['{', '}', ' '])))
+}

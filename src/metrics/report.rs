@@ -1,0 +1,229 @@
+//! What a broker remembers of its last hour: rates, the lag of its groups, and slow requests.
+//!
+//! It is kept in memory only, in rings of a fixed size. Clients get it through DescribeConfigs.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use super::groups::GroupFigures;
+use crate::sync::Mutex;
+
+/// For how long a sample is kept.
+pub const KEPT_MS: i64 = 3_600_000;
+/// The key of a broker's configs that is answered with its [`Report`].
+pub const REPORT_KEY: &str = "ottla.report";
+/// With a group's name behind it, the key that is answered with the group's [`LagSample`]s.
+pub const LAG_KEY: &str = "ottla.lag.";
+
+/// Samples in one series. The broker takes fewer in an hour; this holds even if its clock stands still.
+const SAMPLES_MAX: usize = 400;
+const SLOW_MAX: usize = 100;
+const GROUPS_MAX: usize = 2000;
+
+/// What a broker tells about itself.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The version of its program.
+    pub version: String,
+    /// Its time of day when it answered, in milliseconds since the epoch.
+    pub time_ms: i64,
+    /// When it started.
+    pub started_ms: i64,
+    /// Its rates, oldest first.
+    pub rates: Vec<Rates>,
+    /// Its latest slow requests, oldest first.
+    pub slow: Vec<SlowRequest>,
+}
+
+/// What happened each second, on average since the sample before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rates {
+    /// When the sample was taken.
+    pub time_ms: i64,
+    /// Bytes of record batches from producers.
+    pub produced_bytes: f64,
+    /// Bytes of record batches to consumers.
+    pub fetched_bytes: f64,
+    /// Requests of all kinds.
+    pub requests: f64,
+}
+
+/// A request whose answer took long.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SlowRequest {
+    /// When it was answered.
+    pub time_ms: i64,
+    /// Its API.
+    pub api: String,
+    /// From its last byte read to its response being ready.
+    pub took_ms: u64,
+    /// The client's address.
+    pub address: String,
+    /// The client's principal.
+    pub principal: String,
+}
+
+/// How far a group was behind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LagSample {
+    /// When the sample was taken.
+    pub time_ms: i64,
+    /// Records that the group had not read.
+    pub lag: u64,
+    /// The partitions that were counted.
+    pub partitions: u64,
+}
+
+/// The counters from which [`Rates`] are made.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Totals {
+    pub(super) produced_bytes: u64,
+    pub(super) fetched_bytes: u64,
+    pub(super) requests: u64,
+}
+
+/// The rings.
+#[derive(Debug, Default)]
+pub struct History(Mutex<Rings>);
+
+#[derive(Debug, Default)]
+struct Rings {
+    started_ms: i64,
+    last: Option<Totals>,
+    rates: VecDeque<Rates>,
+    slow: VecDeque<SlowRequest>,
+    lags: BTreeMap<String, VecDeque<LagSample>>,
+}
+
+fn push<T>(ring: &mut VecDeque<T>, item: T, max: usize) {
+    if ring.len() >= max {
+        ring.pop_front();
+    }
+    ring.push_back(item);
+}
+
+/// Whether a sample is kept. One from the future is left from before the clock was set back.
+fn is_recent(time_ms: i64, now_ms: i64) -> bool {
+    (0..=KEPT_MS).contains(&now_ms.saturating_sub(time_ms))
+}
+
+impl History {
+    /// Notes when the broker has started.
+    pub fn begin(&self, now_ms: i64) {
+        self.0.lock().started_ms = now_ms;
+    }
+
+    /// Takes a sample of the counters, `seconds` after the one before.
+    pub(super) fn note_totals(&self, now_ms: i64, seconds: f64, totals: Totals) {
+        let mut rings = self.0.lock();
+        let Some(last) = rings.last.replace(totals).filter(|_| seconds > 0.0) else { return };
+        let rate =
+            |of: fn(&Totals) -> u64| (of(&totals).saturating_sub(of(&last)) as f64 / seconds * 10.0).round() / 10.0;
+        let (produced_bytes, fetched_bytes) = (rate(|it| it.produced_bytes), rate(|it| it.fetched_bytes));
+        let rates = Rates { time_ms: now_ms, produced_bytes, fetched_bytes, requests: rate(|it| it.requests) };
+        rings.rates.retain(|sample| is_recent(sample.time_ms, now_ms));
+        push(&mut rings.rates, rates, SAMPLES_MAX);
+    }
+
+    /// Takes a sample of each group's lag.
+    pub fn note_lags(&self, now_ms: i64, figures: &GroupFigures) {
+        let mut sums: BTreeMap<&str, LagSample> = BTreeMap::new();
+        for ((group, _), position) in &figures.positions {
+            let sum = sums.entry(group).or_insert(LagSample { time_ms: now_ms, lag: 0, partitions: 0 });
+            sum.lag = sum.lag.saturating_add(position.lag);
+            sum.partitions += position.partitions;
+        }
+        let lags = &mut self.0.lock().lags;
+        lags.retain(|_, ring| {
+            ring.retain(|sample| is_recent(sample.time_ms, now_ms));
+            !ring.is_empty()
+        });
+        if lags.len() + sums.len() > GROUPS_MAX {
+            // Groups that have gone make room for those that are here.
+            lags.retain(|group, _| sums.contains_key(group.as_str()));
+        }
+        for (group, sample) in sums {
+            push(lags.entry(group.to_owned()).or_default(), sample, SAMPLES_MAX);
+        }
+    }
+
+    /// Notes a slow request.
+    pub fn note_slow(&self, request: SlowRequest) {
+        push(&mut self.0.lock().slow, request, SLOW_MAX);
+    }
+
+    /// Returns all but the lags.
+    #[must_use]
+    pub fn report(&self, now_ms: i64) -> Report {
+        let rings = self.0.lock();
+        Report {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            time_ms: now_ms,
+            started_ms: rings.started_ms,
+            rates: rings.rates.iter().copied().collect(),
+            slow: rings.slow.iter().filter(|it| is_recent(it.time_ms, now_ms)).cloned().collect(),
+        }
+    }
+
+    /// Returns a group's lag while this broker coordinated it, oldest first.
+    #[must_use]
+    pub fn lag(&self, group: &str) -> Vec<LagSample> {
+        self.0.lock().lags.get(group).into_iter().flatten().copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metrics::GroupPosition;
+
+    fn totals(count: u64) -> Totals {
+        Totals { produced_bytes: 100 * count, fetched_bytes: 10 * count, requests: count }
+    }
+
+    fn figures(groups: impl Iterator<Item = String>) -> GroupFigures {
+        let position = GroupPosition { partitions: 2, lag: 5, ..Default::default() };
+        let pairs = groups.flat_map(|group| ["a", "b"].map(|topic| ((group.clone(), topic.to_owned()), position)));
+        GroupFigures { positions: pairs.collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn rates_are_differences_of_counters_and_go_after_an_hour() {
+        let history = History::default();
+        for step in 0..1000_u32 {
+            history.note_totals(i64::from(step) * 10_000, 10.0, totals(u64::from(step) * 5));
+        }
+        let rates = history.report(9_990_000).rates;
+        assert_eq!(rates.len(), 361);
+        assert_eq!(rates[360], Rates { time_ms: 9_990_000, produced_bytes: 50.0, fetched_bytes: 5.0, requests: 0.5 });
+        history.note_totals(5_000_000, 10.0, totals(5000));
+        assert_eq!(history.report(5_000_000).rates.len(), 1, "the clock was set back");
+    }
+
+    #[test]
+    fn groups_that_come_and_go_take_bounded_memory() {
+        let history = History::default();
+        for step in 0..10 {
+            let passing = (0..999).map(|number| format!("{step}-{number}"));
+            history.note_lags(step, &figures(passing.chain(["stays".to_owned()])));
+            assert!(history.0.lock().lags.len() <= GROUPS_MAX);
+        }
+        assert_eq!(history.lag("stays").len(), 10);
+        assert_eq!(history.lag("9-0"), [LagSample { time_ms: 9, lag: 10, partitions: 4 }]);
+        history.note_lags(KEPT_MS + 10, &GroupFigures::default());
+        assert!(history.0.lock().lags.is_empty());
+    }
+
+    #[test]
+    fn only_the_latest_slow_requests_are_told() {
+        let history = History::default();
+        (0..300).for_each(|time_ms| history.note_slow(SlowRequest { time_ms, ..Default::default() }));
+        assert_eq!(history.report(300).slow.first().map(|it| it.time_ms), Some(200));
+        assert_eq!(history.report(KEPT_MS + 299).slow.len(), 1);
+    }
+}
