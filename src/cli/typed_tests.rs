@@ -20,8 +20,10 @@ const VALUES: &[&str] = &[
     "3=a",
     "127.0.0.1",
     "request_percentage",
+    "utf-8",
+    "tab",
 ];
-const LISTS: &[&str] = &["3,4", "Empty,Stable", "Empty,Ongoing", "classic,consumer"];
+const LISTS: &[&str] = &["3,4", "Empty,Stable", "Empty,Ongoing", "classic,consumer", "ports,seeds"];
 
 /// Commands and arguments whose value is content, or a name that a program chose: blanks and quotes may belong to it.
 const VERBATIM: &[(&str, &str)] =

@@ -360,7 +360,7 @@ impl Log {
 }
 
 /// How much of a disk's free space batches may take.
-pub(super) fn room_for_batches(space: Space) -> u64 {
+pub(crate) fn room_for_batches(space: Space) -> u64 {
     space.free_bytes.saturating_sub(KEPT_FREE_BYTES.min(space.total_bytes / KEPT_FREE_PART))
 }
 

@@ -142,7 +142,7 @@ impl Audit {
     }
 }
 
-fn rfc_3339(time: Timestamp) -> String {
+pub(crate) fn rfc_3339(time: Timestamp) -> String {
     let at = OffsetDateTime::from_unix_timestamp(time.0.div_euclid(1000)).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.to_hms());
     let (month, ms) = (u8::from(month), time.0.rem_euclid(1000));

@@ -18,7 +18,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::reloaded::{self, Reloaded};
 use super::subject;
-use crate::config::{ClientCertificates, Config, PeerTls, lenient};
+use crate::config::{ClientCertificates, Config, PeerTls, Tls, lenient};
 use crate::net::{Connection, PeerClosed};
 
 /// The names of the files in `tls.dir`: the certificate, its key, and the authority.
@@ -48,13 +48,11 @@ struct Mutual {
 impl Certificates {
     /// Reads the files that the configuration names, if any. Blocks.
     pub(super) fn open(config: &Config) -> Result<Option<Reloaded<Self>>, String> {
-        let tls = &config.tls;
-        let path = |named: &Option<PathBuf>, name| named.clone().or_else(|| Some(tls.dir.as_ref()?.join(name)));
-        let (Some(cert), Some(key)) = (path(&tls.cert, FILES[0]), path(&tls.key, FILES[1])) else { return Ok(None) };
+        let [Some(cert), Some(key), ca] = files(&config.tls) else { return Ok(None) };
         let broker_name = (config.peer_tls() != PeerTls::Off).then(|| server_name(&config.cluster.tls_name));
         let broker_name = broker_name.transpose().map_err(|why| format!("cluster.tls_name: {why}"))?;
         let asks = config.kafka.all_listeners().iter().any(|it| it.client_certificates != ClientCertificates::None);
-        let ca = path(&tls.ca, FILES[2]).filter(|_| asks || broker_name.is_some());
+        let ca = ca.filter(|_| asks || broker_name.is_some());
         let paths: Vec<PathBuf> = [cert, key].into_iter().chain(ca).collect();
         Reloaded::open("tls", paths.clone(), move |files| Self::parse(&paths, files, broker_name.as_ref())).map(Some)
     }
@@ -108,6 +106,18 @@ impl Certificates {
     fn mutual(&self) -> io::Result<&Mutual> {
         self.mutual.as_ref().ok_or_else(|| io::Error::other("tls.ca is not set"))
     }
+}
+
+/// The files that a configuration names, in the order of [`FILES`].
+pub(crate) fn files(tls: &Tls) -> [Option<PathBuf>; 3] {
+    let path = |named: &Option<PathBuf>, name| named.clone().or_else(|| Some(tls.dir.as_ref()?.join(name)));
+    [path(&tls.cert, FILES[0]), path(&tls.key, FILES[1]), path(&tls.ca, FILES[2])]
+}
+
+/// When each certificate of a file expires, in seconds since the Unix epoch. Blocks.
+pub(crate) fn expiries(path: &Path) -> Result<Vec<i64>, String> {
+    let all = parse_chain(path, &reloaded::read(path)?)?.iter().map(|it| subject::expiry(it)).collect::<Option<_>>();
+    all.ok_or_else(|| format!("{} has a broken certificate", path.display()))
 }
 
 fn check_as_broker(

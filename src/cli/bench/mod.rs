@@ -6,6 +6,7 @@
 
 mod blocking;
 mod consume;
+mod disk;
 mod echo;
 mod end_to_end;
 mod frame;
@@ -24,7 +25,7 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// Measure a broker.
+/// Measure a broker, or its disk.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Any Kafka broker can be measured. MB are 10^6 bytes of record batches; CPU time is user and system."
@@ -40,6 +41,7 @@ enum Command {
     Consume(consume::Args),
     Latency(latency::Args),
     Echo(echo::Args),
+    Disk(disk::Args),
     Groups(groups::Args),
     Transactions(transactions::Args),
 }
@@ -51,6 +53,7 @@ pub fn run(args: &Args) -> Exit {
         Command::Consume(args) => consume::run(args),
         Command::Latency(args) => latency::run(args),
         Command::Echo(args) => echo::run(args),
+        Command::Disk(args) => disk::run(args),
         Command::Groups(args) => groups::run(args),
         Command::Transactions(args) => transactions::run(args),
     })

@@ -84,6 +84,16 @@ impl Login {
         }
     }
 
+    /// Returns the passwords and tokens that the flags, the environment and the profile lead to.
+    pub(in crate::cli) fn secrets(&self) -> Vec<String> {
+        // A pipe can be read only once.
+        let profile = self.profile.as_ref().is_none_or(|it| it.is_file()).then(|| self.profile().ok());
+        let Profile { password, token_file, .. } = profile.flatten().unwrap_or_default();
+        let files =
+            [&self.password_file, &self.token_file, &token_file].into_iter().flatten().filter(|it| it.is_file());
+        files.flat_map(|file| read_secret(file)).chain(variable(PASSWORD)).chain(password).collect()
+    }
+
     /// Whether there is TLS, and whether there is a login. Only `--security-protocol` takes either away.
     fn layers(&self, profile: &Profile, scheme: Option<Protocol>) -> (bool, bool) {
         let of = |protocol: Protocol| (protocol.has_tls(), protocol.has_sasl());

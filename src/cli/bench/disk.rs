@@ -1,0 +1,94 @@
+//! `ottla bench disk`: what a disk can do for a broker.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::cli::connect::{Failure, Format, print_json, print_text, seconds};
+use crate::cli::host::probe::{self, Bounds, Speed, Syncs};
+use crate::cli::host::{Volume, in_units};
+use crate::cli::value;
+
+/// Small writes take no more room than this, which also bounds the memory for their times.
+const SYNCED_BYTES_MAX: u64 = 1 << 30;
+
+/// Measure a disk: large writes with syncs, reads past the cache, and the time of small synced writes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  ottla bench disk /var/lib/ottla\n  \
+ottla bench disk /mnt/new --seconds 30 --mebibytes 16384 --format json\n\n\
+Its files have no names and are gone when it ends. They take a quarter of the free room at most. A broker on the same \
+disk is slowed meanwhile.")]
+pub struct Args {
+    /// A directory on the disk.
+    #[arg(value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+    /// Each of the four measurements takes about so many seconds at most.
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
+    seconds: Duration,
+    /// Each writes so many MiB at most.
+    #[arg(long, value_name = "MIB", default_value_t = 2048, value_parser = value::number(1, 1u64 << 30))]
+    mebibytes: u64,
+    /// So many threads sync side by side in the last one, each a file of its own. A broker has 16.
+    #[arg(long, value_name = "THREADS", default_value_t = 16, value_parser = value::number(1, 256_u16))]
+    parallel: u16,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+}
+
+pub(super) fn run(args: &Args) -> Result<(), Failure> {
+    let failure = |problem: String| Failure::Data { what: args.dir.display().to_string(), problem };
+    let failed = |doing: &'static str| move |error: io::Error| failure(format!("{doing}: {error}"));
+    if !args.dir.is_dir() {
+        return Err(Failure::Usage(format!("{} is no directory: name one on the disk", args.dir.display())));
+    }
+    let volume = Volume::of(&args.dir).map_err(failed("looking at the file system"))?;
+    let large = Bounds { bytes: args.mebibytes << 20, time: args.seconds }.within(&volume).map_err(failure)?;
+    let small = Bounds { bytes: large.bytes.min(SYNCED_BYTES_MAX), ..large };
+    let (directory, kind) = (&volume.directory, volume.mount.as_ref().map(|mount| mount.kind.as_str()));
+    if volume.is_memory() {
+        eprintln!("ottla: {} lies in memory: these are not the figures of a disk", directory.display());
+    }
+    // Each line is printed when its measurement ends.
+    let line = |name: &str, text: String| match args.format {
+        Format::Table => print_text(&format!("{name:<16}{text}\n")),
+        Format::Json => Ok(()),
+    };
+    let free = in_units(volume.free_bytes);
+    line("directory", format!("{} ({}, {free} free)", directory.display(), kind.unwrap_or("unknown file system")))?;
+    let written = probe::write(directory, large).map_err(failed("writing"))?;
+    let write = written.speed;
+    line("write and sync", speed_text(write))?;
+    let read = written.read(args.seconds).map_err(failed("reading"))?;
+    line("read, no cache", speed_text(read))?;
+    let alone = probe::sync(directory, small, 1).map_err(failed("syncing"))?;
+    line("4 KiB and sync", syncs_text(&alone))?;
+    let parallel = probe::sync(directory, small, args.parallel).map_err(failed("syncing"))?;
+    line(&format!("{} at a time", args.parallel), syncs_text(&parallel))?;
+    if args.format == Format::Table {
+        return Ok(());
+    }
+    print_json(&json!({"directory": directory.to_string_lossy(), "file_system": kind, "free_bytes": volume.free_bytes,
+                       "write": speed_json(write), "read": speed_json(read),
+                       "sync": syncs_json(&alone, 1), "parallel_sync": syncs_json(&parallel, args.parallel)}))
+}
+
+fn speed_text(speed: Speed) -> String {
+    format!("{:.0} MB/s ({} in {:.2} s)", speed.megabytes_per_second(), in_units(speed.bytes), speed.time.as_secs_f64())
+}
+
+fn speed_json(speed: Speed) -> Value {
+    json!({"bytes": speed.bytes, "seconds": speed.time.as_secs_f64(), "mb_per_second": speed.megabytes_per_second()})
+}
+
+fn syncs_text(syncs: &Syncs) -> String {
+    let [p50, p99, max] = [50, 99, 100].map(|percent| syncs.ms(percent));
+    format!("{:.0} syncs/s, p50 {p50:.2} ms, p99 {p99:.2} ms, max {max:.2} ms", syncs.per_second())
+}
+
+fn syncs_json(syncs: &Syncs, threads: u16) -> Value {
+    json!({"threads": threads, "syncs": syncs.count(), "per_second": syncs.per_second(),
+           "p50_ms": syncs.ms(50), "p99_ms": syncs.ms(99), "max_ms": syncs.ms(100)})
+}

@@ -1,0 +1,34 @@
+//! Checks that a service keeps this machine's clock.
+
+use std::time::Duration;
+
+use super::finding::{Check, Finding, Seen};
+use crate::cli::host::program;
+
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Returns whether the clock is synchronised, and which program says so.
+pub(super) fn gather() -> Seen<(bool, &'static str)> {
+    let systemd = || ask("timedatectl", &["show", "--property=NTPSynchronized", "--value"], "yes", "no");
+    // The last field is the leap status, which is "Insert second" or "Delete second" on rare days.
+    let chrony = || ask("chronyc", &["-c", "tracking"], "Normal", "Not synchronised");
+    systemd().or_else(|first| chrony().map_err(|second| format!("{first}; {second}")))
+}
+
+fn ask(name: &'static str, arguments: &[&str], yes: &str, no: &str) -> Seen<(bool, &'static str)> {
+    let printed = program::output(name, arguments, PATIENCE, 1024)?;
+    match String::from_utf8_lossy(&printed).trim().rsplit(',').next() {
+        Some(last) if last == yes || last == no => Ok((last == yes, name)),
+        _ => Err(format!("{name} does not say")),
+    }
+}
+
+pub(super) fn judge(seen: &Seen<(bool, &'static str)>) -> Finding {
+    Check::ClockSync.of(seen, |(is_synchronised, program)| match is_synchronised {
+        true => Check::ClockSync.ok(format!("{program} says that the clock is synchronised")),
+        false => Check::ClockSync.warning(
+            format!("{program} says that the clock is not synchronised: retention, timeouts and certificates go by it"),
+            "sudo timedatectl set-ntp true; with chrony, `chronyc sources` shows which servers do not answer",
+        ),
+    })
+}

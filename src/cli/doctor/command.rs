@@ -1,0 +1,71 @@
+//! The arguments of `ottla doctor`, and its exit code.
+
+use clap::ValueEnum as _;
+
+use super::examine::examine;
+use super::finding::{Check, Finding, Severity};
+use super::output;
+use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_text};
+use crate::cli::exit::Exit;
+use crate::cli::host::{NoContact, Which, contact};
+
+/// Check a broker's machine, configuration and cluster, and say how to mend what will hurt.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Run it on the broker's machine, as root or as the broker's user, before the first start or beside \
+the running broker. It changes nothing. Without --brokers it asks this machine's broker, and signs in with the \
+password of admin if the configuration names one.\n\n\
+Examples:\n  sudo ottla doctor\n  ottla doctor --config broker-1.toml --format json\n  \
+ottla doctor --strict --skip disk-speed,sync-latency\n\n\
+Exit codes: 0 no problem, 1 a problem was found, 2 wrong arguments or configuration, 3 no broker answered."
+)]
+pub struct Args {
+    #[command(flatten)]
+    which: Which,
+    /// Leave these checks out. Only disk-speed and sync-latency write to the disk.
+    #[arg(long, value_name = "CHECK,...", value_delimiter = ',', value_parser = check)]
+    skip: Vec<Check>,
+    /// End with 1 for a warning, too.
+    #[arg(long)]
+    strict: bool,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+fn check(text: &str) -> Result<Check, String> {
+    let letters = |text: &str| text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_ascii_lowercase();
+    let all = Check::value_variants();
+    let found = all.iter().copied().find(|check| letters(&check.name()) == letters(text));
+    found.ok_or_else(|| format!("one of {} is wanted", all.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ")))
+}
+
+/// Runs `ottla doctor`.
+pub fn run(args: &Args) -> Exit {
+    let mut verdict = Exit::Done;
+    let ended = connect::run(async {
+        let broker = args.which.find()?;
+        let mut client = Box::pin(contact(&broker, &args.connect)).await?;
+        let findings = Box::pin(examine(&broker, &mut client, &args.skip, args.connect.timeout)).await;
+        let is_unreachable = matches!(&client, Err(NoContact::Failed(Failure::Client(it))) if it.is_unreachable());
+        verdict = exit(&findings, is_unreachable, args.strict);
+        match args.format {
+            Format::Table => print_text(&output::text(&broker, &findings)),
+            Format::Json => print_json(&output::json(&broker, &findings)),
+        }
+    });
+    if ended == Exit::Done { verdict } else { ended }
+}
+
+fn exit(findings: &[Finding], is_unreachable: bool, is_strict: bool) -> Exit {
+    let failing = if is_strict { Severity::Warning } else { Severity::Problem };
+    let failed: Vec<Check> = findings.iter().filter(|it| it.severity >= failing).map(|it| it.check).collect();
+    match failed[..] {
+        [] => Exit::Done,
+        [Check::Config, ..] => Exit::Usage,
+        _ if is_unreachable && failed.contains(&Check::BrokerAnswers) => Exit::Unreachable,
+        _ => Exit::Failed,
+    }
+}

@@ -1,0 +1,179 @@
+//! Checks the data directory: whether the broker may write there, and whose it is.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustix::fs::{Access, AtFlags, CWD};
+use rustix::io::Errno;
+
+use super::finding::{Check, Finding, Seen, some_of};
+use crate::broker::identity::{self, FORMAT_VERSION, Identity, IdentityError, LastRun, LifeState};
+use crate::cli::host::{LocalBroker, User, Volume};
+use crate::cli::value::for_shell;
+use crate::config::Config;
+use crate::log::disk::Disk;
+use crate::log::disk::mmap::{MmapDisk, MmapOptions};
+
+/// The owners of so many files are looked at: a directory may have millions.
+const FILES_MAX: usize = 100_000;
+
+pub(super) struct Directory {
+    path: PathBuf,
+    exists: bool,
+    /// The name of the broker's user.
+    user: String,
+    /// Whether the broker could write there, or make the directory.
+    writing: Seen<io::Result<()>>,
+    /// Files that belong to another user.
+    foreign: Seen<Vec<String>>,
+    identity: Seen<Result<Option<Identity>, IdentityError>>,
+    last_run: Seen<Option<LifeState>>,
+}
+
+impl Directory {
+    pub(super) fn cluster_id(&self) -> Option<String> {
+        Some(self.identity.as_ref().ok()?.as_ref().ok()?.as_ref()?.cluster_id.clone())
+    }
+}
+
+pub(super) fn gather(broker: &LocalBroker, path: &Path) -> Directory {
+    let user = broker.user();
+    let listing = fs::read_dir(path).map(drop);
+    let exists = !listing.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    let readable = if exists { listing.map_err(|error| format!("{}: {error}", path.display())) } else { Ok(()) };
+    Directory {
+        path: path.to_owned(),
+        exists,
+        user: user.name(),
+        writing: writing(path, &user),
+        foreign: readable.clone().map(|()| foreign(path, &user)),
+        identity: readable.clone().and_then(|()| if exists { stored(path) } else { Ok(Ok(None)) }),
+        last_run: readable.and_then(|()| last_run(path)),
+    }
+}
+
+fn writing(path: &Path, user: &User) -> Seen<io::Result<()>> {
+    let this = User::this();
+    let access = Volume::of(path).and_then(|volume| {
+        rustix::fs::accessat(CWD, &volume.directory, Access::WRITE_OK | Access::EXEC_OK, AtFlags::EACCESS)?;
+        // Root may write anywhere, so it goes by the mode of a directory that the broker's user owns.
+        let directory = fs::metadata(&volume.directory)?;
+        let is_closed = !user.is_root() && directory.uid() == user.id && directory.mode() & 0o300 != 0o300;
+        if is_closed { Err(Errno::ACCESS.into()) } else { Ok(()) }
+    });
+    match access {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && this.id != user.id && !this.is_root() => {
+            Err(format!("only root and {} can tell: run this with sudo", user.name()))
+        }
+        access => Ok(access),
+    }
+}
+
+fn foreign(path: &Path, user: &User) -> Vec<String> {
+    let (mut found, mut directories, mut left) = (Vec::new(), vec![path.to_owned()], FILES_MAX);
+    while let Some(directory) = directories.pop().filter(|_| !user.is_root()) {
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        for entry in entries.filter(|entry| entry.file_name() != "lost+found").take(left) {
+            left -= 1;
+            // A running broker deletes files meanwhile.
+            let Ok(about) = entry.metadata() else { continue };
+            let writers = if about.uid() == user.id { 0o200 } else { 0o002 | group_bit(&about, user) };
+            if about.mode() & writers == 0 {
+                found.push(entry.path().strip_prefix(path).unwrap_or(path).display().to_string());
+            }
+            directories.extend(about.is_dir().then(|| entry.path()));
+        }
+    }
+    found.sort();
+    found
+}
+
+/// The group's right to write, if the user may be in the file's group.
+fn group_bit(file: &fs::Metadata, user: &User) -> u32 {
+    if user.groups.as_ref().is_none_or(|groups| groups.contains(&file.gid())) { 0o020 } else { 0 }
+}
+
+fn stored(path: &Path) -> Seen<Result<Option<Identity>, IdentityError>> {
+    let options = MmapOptions { flush_threads: 1, read_threads: 1, ..MmapOptions::default() };
+    let disk = MmapDisk::open(path.to_owned(), options).map_err(|error| format!("{}: {error}", path.display()))?;
+    match identity::stored(&(Arc::new(disk) as Arc<dyn Disk>)) {
+        Err(error @ IdentityError::Io { .. }) => Err(error.to_string()),
+        stored => Ok(stored),
+    }
+}
+
+fn last_run(path: &Path) -> Seen<Option<LifeState>> {
+    match fs::read_to_string(path.join("life.toml")) {
+        Ok(text) => {
+            toml::from_str(&text).map(|run: LastRun| Some(run.state)).map_err(|_| "life.toml is damaged".into())
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("life.toml: {error}")),
+    }
+}
+
+pub(super) fn judge(directory: &Directory, config: Option<&Config>) -> Vec<Finding> {
+    let (path, user) = (for_shell(&directory.path.to_string_lossy()), &directory.user);
+    let owner = |foreign: &Vec<String>| match foreign[..] {
+        [] => Check::DataOwner.ok(format!("no file in it is closed to {user}")),
+        _ => Check::DataOwner.problem(
+            format!("the broker's user, {user}, cannot write {}, as after a command run with sudo", some_of(foreign)),
+            format!("sudo chown -R {user} {path} && sudo chmod -R u+rwX {path}"),
+        ),
+    };
+    let last_run = |state: &Option<LifeState>| match state {
+        Some(LifeState::Failed) => Check::LastRun.problem(
+            "the broker's last run ended because the device failed a write or a sync",
+            "read `sudo dmesg --level=err,warn` and the disk's SMART data, and replace the disk, before the next start",
+        ),
+        _ => Check::LastRun.ok("no failure of the device is noted"),
+    };
+    let mut found = vec![
+        Check::DataWritable.of(&directory.writing, |writing| writable(writing, directory.exists, &path, user)),
+        Check::DataOwner.of(&directory.foreign, owner),
+        Check::LastRun.of(&directory.last_run, last_run),
+    ];
+    found.extend(config.map(|config| Check::DataIdentity.of(&directory.identity, |it| belongs(it, config, &path))));
+    found
+}
+
+fn writable(writing: &io::Result<()>, exists: bool, path: &str, user: &str) -> Finding {
+    let Err(error) = writing else {
+        return Check::DataWritable.ok(format!("{user} can {} {path}", if exists { "write to" } else { "make" }));
+    };
+    let mend = match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => {
+            format!(
+                "read `sudo dmesg` for the cause, then: sudo mount -o remount,rw \"$(findmnt -no TARGET -T {path})\""
+            )
+        }
+        io::ErrorKind::PermissionDenied => format!("sudo install -d -o {user} -m 750 {path}"),
+        _ => "in [broker]: data_dir = \"/var/lib/ottla\", or another directory".to_owned(),
+    };
+    Check::DataWritable.problem(format!("{user} cannot write to {path}: {error}"), mend)
+}
+
+fn belongs(identity: &Result<Option<Identity>, IdentityError>, config: &Config, path: &str) -> Finding {
+    let identity = match identity {
+        Ok(Some(identity)) => identity,
+        Ok(None) => return Check::DataIdentity.ok("no broker has used it yet"),
+        Err(error) => return Check::DataIdentity.problem(error.to_string(), format!("ottla repair --data-dir {path}")),
+    };
+    let Identity { format_version: format, broker_id: id, cluster_name: name, .. } = identity;
+    let seen = format!("it belongs to broker {id} of the cluster {name:?}");
+    let (configured, named) = (config.broker.id.0, &config.cluster.name);
+    if *format > FORMAT_VERSION {
+        let seen = format!("it has format {format}, and this version knows formats up to {FORMAT_VERSION}");
+        Check::DataIdentity.problem(seen, "install the version of Ottla that has used it last")
+    } else if (configured, named) != (*id, name) {
+        Check::DataIdentity.problem(
+            format!("{seen}, and the configuration is that of broker {configured} of {named:?}"),
+            format!("in [broker]: id = {id}, and in [cluster]: name = {name:?}; or name another broker.data_dir"),
+        )
+    } else {
+        Check::DataIdentity.ok(seen)
+    }
+}

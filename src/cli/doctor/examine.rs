@@ -1,0 +1,49 @@
+//! Runs all checks.
+
+use std::time::Duration;
+
+use clap::ValueEnum as _;
+
+use super::finding::{Check, Finding};
+use super::{clock, cluster, directory, disk, limits, network, peers, secrets, settings, strangers};
+use crate::cli::client::Client;
+use crate::cli::host::{LocalBroker, NoContact};
+
+/// Returns at least one finding of each check, in the order of the checks.
+pub(in crate::cli) async fn examine(
+    broker: &LocalBroker,
+    client: &mut Result<Client, NoContact>,
+    skip: &[Check],
+    timeout: Duration,
+) -> Vec<Finding> {
+    let config = broker.config.as_ref().ok();
+    let cluster = Box::pin(cluster::gather(client)).await;
+    let mut found = settings::judge(&broker.config);
+    found.push(clock::judge(&clock::gather()));
+    found.extend(limits::judge(&limits::gather(broker), config, cluster.as_ref().ok()));
+    let mut cluster_id = None;
+    if let Some(data_dir) = &broker.data_dir {
+        let facts = directory::gather(broker, data_dir);
+        found.extend(directory::judge(&facts, config));
+        found.extend(disk::judge(&disk::gather(data_dir, skip), config));
+        cluster_id = facts.cluster_id();
+    }
+    found.push(peers::answers(client.as_ref().err(), &cluster, cluster_id.as_deref()));
+    found.extend(peers::judge(&cluster, config));
+    if let Some(config) = config {
+        let network = Box::pin(network::gather(broker, config, timeout)).await;
+        found.extend(network::judge(&network, config));
+        found.extend(strangers::judge(config, &network, &cluster));
+        found.extend(secrets::judge(&secrets::gather(broker, config)));
+    }
+    found.retain(|finding| !skip.contains(&finding.check));
+    for check in Check::value_variants() {
+        if skip.contains(check) {
+            found.push(check.skipped("it was left out"));
+        } else if found.iter().all(|finding| finding.check != *check) {
+            found.push(check.skipped("it needs a configuration without mistakes"));
+        }
+    }
+    found.sort_by_key(|finding| finding.check);
+    found
+}

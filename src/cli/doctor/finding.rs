@@ -1,0 +1,127 @@
+//! What a check has found.
+
+use clap::ValueEnum;
+
+/// The checks, in the order in which they are printed. Scripts rely on their names; `docs/first-aid.md` explains each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(in crate::cli) enum Check {
+    Config,
+    OpenFiles,
+    MapCount,
+    Memory,
+    DataWritable,
+    DataOwner,
+    DataIdentity,
+    LastRun,
+    FileSystem,
+    FreeRoom,
+    DiskSpeed,
+    SyncLatency,
+    ClockSync,
+    ClockSkew,
+    Ports,
+    Advertised,
+    Loopback,
+    Seeds,
+    BrokerAnswers,
+    Health,
+    Versions,
+    Level,
+    BrokerCount,
+    Replicas,
+    SecurityFiles,
+    Certificates,
+    SecretModes,
+    Strangers,
+    Acls,
+    AdminPort,
+    Cleartext,
+    Durability,
+    Retention,
+    Scrub,
+    VerifyPartitions,
+    LogLevel,
+}
+
+/// How much a finding matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Severity {
+    Ok,
+    /// The check could not run.
+    Skipped,
+    /// Worth knowing, and perhaps meant.
+    Note,
+    /// It will hurt.
+    Warning,
+    /// The broker does not start, does not serve, or loses data.
+    Problem,
+}
+
+impl Severity {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Skipped => "skipped",
+            Self::Note => "note",
+            Self::Warning => "warning",
+            Self::Problem => "problem",
+        }
+    }
+}
+
+/// One result of a check. A check may have several.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cli) struct Finding {
+    pub(in crate::cli) check: Check,
+    pub(super) severity: Severity,
+    /// What was seen, or why nothing was.
+    pub(in crate::cli) seen: String,
+    /// The command, or the line of the configuration, that mends it.
+    pub(super) mend: Option<String>,
+}
+
+/// What was gathered, or why it could not be.
+pub(super) type Seen<T> = Result<T, String>;
+
+impl Check {
+    pub(super) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    pub(super) fn ok(self, seen: impl Into<String>) -> Finding {
+        Finding { check: self, severity: Severity::Ok, seen: seen.into(), mend: None }
+    }
+
+    pub(super) fn skipped(self, why: impl Into<String>) -> Finding {
+        Finding { check: self, severity: Severity::Skipped, seen: why.into(), mend: None }
+    }
+
+    pub(super) fn found(self, severity: Severity, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
+        Finding { check: self, severity, seen: seen.into(), mend: Some(mend.into()) }
+    }
+
+    pub(super) fn warning(self, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
+        self.found(Severity::Warning, seen, mend)
+    }
+
+    pub(super) fn problem(self, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
+        self.found(Severity::Problem, seen, mend)
+    }
+
+    /// Judges what was gathered. Without it the check is skipped, and never passed.
+    pub(super) fn of<T>(self, seen: &Seen<T>, judge: impl FnOnce(&T) -> Finding) -> Finding {
+        seen.as_ref().map_or_else(|why| self.skipped(why), judge)
+    }
+
+    /// Returns what was found, or else that all is well.
+    pub(super) fn or_ok(self, found: Vec<Finding>, seen: impl Into<String>) -> Vec<Finding> {
+        if found.is_empty() { vec![self.ok(seen)] } else { found }
+    }
+}
+
+/// Returns the first few names, and how many more there are.
+pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
+    const NAMED_MAX: usize = 5;
+    let named = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    if names.len() > NAMED_MAX { format!("{named} and {} more", names.len() - NAMED_MAX) } else { named }
+}

@@ -1,0 +1,136 @@
+//! Checks what the system allows the broker: open files, maps and memory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rustix::process::{Resource, getrlimit};
+
+use super::cluster::Cluster;
+use super::finding::{Check, Finding, Seen, Severity};
+use crate::cli::host::{LocalBroker, Process, in_units};
+use crate::cli::serve::connections_with;
+use crate::config::Config;
+
+/// The limit of open files that `docs/operations.md` advises.
+const OPEN_FILES_ADVISED: u64 = 65_536;
+/// The kernel's default of `vm.max_map_count`.
+const MAPS_ADVISED: u64 = 65_530;
+/// The maps of log files that a broker keeps, and some for its own memory.
+const MAPS_NEEDED: u64 = 20_000;
+/// What an empty broker takes, and each partition that is awake: see `docs/performance.md`.
+const BROKER_BYTES: u64 = 32 << 20;
+const REPLICA_BYTES: u64 = 100 << 10;
+
+pub(super) struct Limits {
+    files: Seen<Files>,
+    maps: Seen<u64>,
+    /// Bytes, and what sets them.
+    memory: Seen<(u64, &'static str)>,
+}
+
+struct Files {
+    limit: u64,
+    /// The broker's process; `None` if the limit is this command's.
+    process: Option<u32>,
+    open: Option<u64>,
+}
+
+pub(super) fn gather(broker: &LocalBroker) -> Limits {
+    // A broker raises its soft limit to the hard one.
+    let own = || Files { limit: getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX), process: None, open: None };
+    let groups = broker.process.as_ref().map_or_else(|| "/proc/self/cgroup".into(), |process| process.file("cgroup"));
+    let of_machine = number(Path::new("/proc/meminfo"), "MemTotal:").map(|kib| (kib << 10, "the machine"));
+    let of_group = group_limit(&groups).map(|bytes| (bytes, "the control group"));
+    Limits {
+        files: broker.process.as_ref().map_or_else(|| Ok(own()), files_of),
+        maps: number(Path::new("/proc/sys/vm/max_map_count"), ""),
+        memory: of_machine.map(|of_machine| of_group.map_or(of_machine, |of_group| of_group.min(of_machine))),
+    }
+}
+
+/// Reads the first number behind the words that a line of the file begins with.
+fn number(file: &Path, words: &str) -> Seen<u64> {
+    let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let found = text.lines().find_map(|line| line.strip_prefix(words)?.split_whitespace().next()?.parse().ok());
+    found.ok_or_else(|| format!("{} does not have the number", file.display()))
+}
+
+fn files_of(process: &Process) -> Seen<Files> {
+    let open = fs::read_dir(process.file("fd")).ok().map(|all| all.count() as u64);
+    Ok(Files { limit: number(&process.file("limits"), "Max open files")?, process: Some(process.id), open })
+}
+
+/// The lowest limit of memory of a process's control group and those above it, in either version of control groups.
+fn group_limit(groups: &Path) -> Option<u64> {
+    let files = |line: &str| -> Vec<PathBuf> {
+        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
+            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+            _ => return Vec::new(),
+        };
+        Path::new(group).ancestors().map(|group| format!("{root}{}/{file}", group.display()).into()).collect()
+    };
+    fs::read_to_string(groups).ok()?.lines().flat_map(files).flat_map(|file| number(&file, "")).min()
+}
+
+pub(super) fn judge(limits: &Limits, config: Option<&Config>, cluster: Option<&Cluster>) -> Vec<Finding> {
+    let mut found = vec![Check::MapCount.of(&limits.maps, |limit| maps(*limit))];
+    if let Some(config) = config {
+        let replicas = cluster.map_or(0, |cluster| cluster.replicas_on(config.broker.id.0));
+        found.push(Check::OpenFiles.of(&limits.files, |files| open_files(files, config.limits.connections)));
+        found.push(Check::Memory.of(&limits.memory, |limit| memory(*limit, config, replicas)));
+    }
+    found
+}
+
+fn open_files(files: &Files, configured: u32) -> Finding {
+    let Files { limit, process, open } = *files;
+    let whose = process.map_or("a broker started from here".to_owned(), |id| format!("process {id}"));
+    let mend = |above: u64| {
+        let mut enough = (0..20).map(|doubled| OPEN_FILES_ADVISED << doubled);
+        let enough = enough.find(|it| *it > above && connections_with(*it) >= configured).unwrap_or(u64::MAX);
+        format!("LimitNOFILE={enough} under [Service] in `sudo systemctl edit ottla`, or `ulimit -n {enough}`; restart")
+    };
+    let (seen, fitting) = (format!("{whose} may open {limit} files"), connections_with(limit));
+    match open {
+        Some(open) if open >= limit - limit / 10 => {
+            Check::OpenFiles.problem(format!("{seen}, and has {open} open"), mend(limit))
+        }
+        _ if fitting < configured => Check::OpenFiles.warning(
+            format!("{seen}: enough for {fitting} connections, and limits.connections is {configured}"),
+            mend(0),
+        ),
+        _ => Check::OpenFiles.ok(format!("{seen}: enough for {configured} connections")),
+    }
+}
+
+fn maps(limit: u64) -> Finding {
+    let severity = match limit {
+        MAPS_ADVISED.. => return Check::MapCount.ok(format!("vm.max_map_count is {limit}")),
+        MAPS_NEEDED.. => Severity::Warning,
+        _ => Severity::Problem,
+    };
+    Check::MapCount.found(
+        severity,
+        format!("vm.max_map_count is {limit}: a broker keeps up to 16000 maps of log files, and more for its answers"),
+        format!("sudo sysctl -w vm.max_map_count={MAPS_ADVISED}, and the same in a file of /etc/sysctl.d"),
+    )
+}
+
+fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Finding {
+    let (in_flight, cleaner) = (config.limits.in_flight_bytes, config.compaction.memory_bytes);
+    let own = BROKER_BYTES + replicas * REPLICA_BYTES;
+    let needed = own + in_flight + cleaner;
+    let seen = format!("{whose} has {}, and the broker may take {}", in_units(limit), in_units(needed));
+    let (severity, harm) = match needed {
+        _ if needed > limit => (Severity::Problem, "the kernel will kill it under load"),
+        _ if needed > limit / 2 => (Severity::Warning, "less than half is left for the page cache"),
+        _ => return Check::Memory.ok(seen),
+    };
+    let [in_flight, cleaner, own, twice] = [in_flight, cleaner, own, 2 * needed].map(in_units);
+    Check::Memory.found(
+        severity,
+        format!("{seen} ({in_flight} for requests, {cleaner} for the cleaner, {own} of its own): {harm}"),
+        format!("give it {twice}, or lower limits.in_flight_bytes and compaction.memory_bytes"),
+    )
+}

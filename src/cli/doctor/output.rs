@@ -1,0 +1,51 @@
+//! Findings for people, and for programs.
+
+use std::fmt::Write as _;
+
+use serde_json::{Value, json};
+
+use super::finding::{Finding, Severity};
+use crate::cli::host::LocalBroker;
+use crate::cli::value::shown;
+
+fn count(findings: &[Finding], severity: Severity) -> usize {
+    findings.iter().filter(|finding| finding.severity == severity).count()
+}
+
+/// The worst comes last, where a terminal leaves it in sight.
+pub(in crate::cli) fn text(broker: &LocalBroker, findings: &[Finding]) -> String {
+    let file = broker.file.as_ref().map_or("no file: the defaults".to_owned(), |file| file.display().to_string());
+    let data_dir = broker.data_dir.as_ref().map_or("unknown".to_owned(), |dir| dir.display().to_string());
+    let process = broker.process.as_ref().map_or("none is seen to run".to_owned(), |it| format!("process {}", it.id));
+    let mut text = format!("Configuration   {file}\nData directory  {data_dir}\nBroker          {process}\n\n");
+    let mut sorted: Vec<&Finding> = findings.iter().collect();
+    sorted.sort_by_key(|finding| finding.severity);
+    for Finding { check, severity, seen, mend } in sorted {
+        let (gap, name) = match severity {
+            Severity::Ok | Severity::Skipped => ("", severity.name().to_owned()),
+            _ => ("\n", severity.name().to_uppercase()),
+        };
+        // Writing to a string does not fail.
+        let _ = writeln!(text, "{gap}{name:<9}{:<19}{}", check.name(), shown(seen));
+        let _ = mend.iter().try_for_each(|mend| writeln!(text, "{:<9}{:<19}{}", "", "to mend:", shown(mend)));
+    }
+    let counted = |severity: Severity| match count(findings, severity) {
+        1 => format!("1 {}", severity.name()),
+        number => format!("{number} {}s", severity.name()),
+    };
+    let [problems, warnings, notes] = [Severity::Problem, Severity::Warning, Severity::Note].map(counted);
+    let [ok, skipped] = [Severity::Ok, Severity::Skipped].map(|severity| count(findings, severity));
+    text + &format!("\n{problems}, {warnings}, {notes}; {ok} ok, {skipped} skipped\n")
+}
+
+pub(in crate::cli) fn json(broker: &LocalBroker, findings: &[Finding]) -> Value {
+    let finding = |it: &Finding| {
+        let Finding { check, severity, seen, mend } = it;
+        json!({"check": check.name(), "severity": severity.name(), "seen": seen, "mend": mend})
+    };
+    json!({"config": broker.file.as_ref().map(|file| file.to_string_lossy()),
+           "data_dir": broker.data_dir.as_ref().map(|dir| dir.to_string_lossy()),
+           "pid": broker.process.as_ref().map(|process| process.id),
+           "problems": count(findings, Severity::Problem), "warnings": count(findings, Severity::Warning),
+           "skipped": count(findings, Severity::Skipped), "findings": findings.iter().map(finding).collect::<Vec<_>>()})
+}

@@ -1,0 +1,136 @@
+//! Checks the files that close a broker: whether they can be used, how long they last, and which users can read them.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::finding::{Check, Finding, Seen};
+use crate::cli::host::{LocalBroker, User, now_ms};
+use crate::cli::value::for_shell;
+use crate::clock::{Clock, SystemClock};
+use crate::config::{Audit, Config, Secret};
+use crate::net::{Network, TokioNetwork};
+use crate::security::{Security, tls};
+
+const DAY_SECONDS: i64 = 86_400;
+const WARN_WITHIN_DAYS: i64 = 30;
+const RENEW: &str =
+    "run `ottla cluster certs --dir DIR` where the authority is, and copy the files; no restart is needed";
+const NEW_AUTHORITY: &str =
+    "make a new authority with `ottla cluster certs --dir NEW`, and bring it in as docs/security.md says";
+
+pub(super) struct Secrets {
+    /// The name of the broker's user.
+    user: String,
+    /// What a start would say of the files.
+    opening: Seen<Result<(), String>>,
+    /// Variables with secrets that are not set for this command.
+    unset: Vec<String>,
+    files: Vec<SecretFile>,
+    certificates: Vec<Certificate>,
+}
+
+struct SecretFile {
+    path: PathBuf,
+    is_open_to_all: Option<bool>,
+    is_closed_to_broker: bool,
+}
+
+struct Certificate {
+    path: PathBuf,
+    seconds_left: Seen<i64>,
+    mend: &'static str,
+}
+
+pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
+    let (user, [cert, key, ca]) = (broker.user(), tls::files(&config.tls));
+    let (mut paths, mut unset) = (Vec::from_iter(key), Vec::new());
+    for secret in [&config.security.admin_password, &config.admin.token, &config.admin.otlp_authorization] {
+        match secret {
+            Some(Secret::File(path)) => paths.push(path.clone()),
+            Some(place @ Secret::Env(_)) => unset.extend(broker.secret(place).err()),
+            None => {}
+        }
+    }
+    // An access control list may let the broker in, and shows only as the group's rights.
+    let in_any_group = User::of(user.id);
+    let file = |path: PathBuf| SecretFile {
+        is_open_to_all: User::STRANGER.may_read(&path),
+        is_closed_to_broker: in_any_group.may_read(&path) == Some(false),
+        path,
+    };
+    // A chain ends with its first certificate that does. Of several authorities, the old one may be on its way out.
+    let own = cert.map(|path| certificate(path, RENEW, i64::min));
+    let authority = ca.filter(|path| path.exists()).map(|path| certificate(path, NEW_AUTHORITY, i64::max));
+    Secrets {
+        user: user.name(),
+        opening: opening(config, &user),
+        unset,
+        files: paths.into_iter().map(file).collect(),
+        certificates: own.into_iter().chain(authority).collect(),
+    }
+}
+
+fn certificate(path: PathBuf, mend: &'static str, choose: fn(i64, i64) -> i64) -> Certificate {
+    let end = tls::expiries(&path).map(|all| all.into_iter().reduce(choose).unwrap_or_default());
+    Certificate { seconds_left: end.map(|end| end - now_ms() / 1000), path, mend }
+}
+
+/// Reads the files as a start does. Secrets in variables are left out: they are those of another process.
+fn opening(config: &Config, user: &User) -> Seen<Result<(), String>> {
+    let mut config = Config { audit: Audit::default(), ..config.clone() };
+    for secret in [&mut config.security.admin_password, &mut config.admin.token] {
+        secret.take_if(|secret| matches!(secret, Secret::Env(_)));
+    }
+    let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = (Arc::new(TokioNetwork), Arc::new(SystemClock));
+    match Security::open(&config, &network, &clock) {
+        Err(why) if why.contains("Permission denied") && User::this().id != user.id => {
+            Err(format!("{why}: run this with sudo"))
+        }
+        opened => Ok(opened.map(drop)),
+    }
+}
+
+pub(super) fn judge(secrets: &Secrets) -> Vec<Finding> {
+    let (user, word) = (&secrets.user, |path: &Path| for_shell(&path.to_string_lossy()));
+    let mut usable: Vec<Finding> = secrets.unset.iter().map(|why| Check::SecurityFiles.skipped(why)).collect();
+    match &secrets.opening {
+        Ok(Ok(())) => {}
+        Ok(Err(why)) => usable.push(Check::SecurityFiles.problem(why, "put the file right, or correct its key")),
+        Err(why) => usable.push(Check::SecurityFiles.skipped(why)),
+    }
+    let mut modes = Vec::new();
+    for file in &secrets.files {
+        let path = word(&file.path);
+        if file.is_closed_to_broker {
+            let mend = format!("sudo chown {user} {path}, and let {user} into the directories above it");
+            usable.push(Check::SecurityFiles.problem(format!("the broker's user, {user}, cannot read {path}"), mend));
+        }
+        modes.extend(match file.is_open_to_all {
+            Some(true) => Some(Check::SecretModes.warning(
+                format!("every user of this machine can read {path}"),
+                format!("sudo chown {user} {path} && sudo chmod 600 {path}"),
+            )),
+            Some(false) => None,
+            None => Some(Check::SecretModes.skipped(format!("{path} cannot be looked at"))),
+        });
+    }
+    [
+        Check::SecurityFiles.or_ok(usable, "the configuration names no certificate, key or secret that cannot be used"),
+        Check::SecretModes.or_ok(modes, "no key or secret can be read by all users"),
+        Check::Certificates.or_ok(secrets.certificates.iter().map(expiry).collect(), "there are none"),
+    ]
+    .concat()
+}
+
+fn expiry(certificate: &Certificate) -> Finding {
+    let path = certificate.path.display();
+    Check::Certificates.of(&certificate.seconds_left, |left| match left / DAY_SECONDS {
+        days if *left <= 0 => {
+            Check::Certificates.problem(format!("{path} expired {} days ago", -days), certificate.mend)
+        }
+        days @ ..WARN_WITHIN_DAYS => {
+            Check::Certificates.warning(format!("{path} expires in {days} days"), certificate.mend)
+        }
+        days => Check::Certificates.ok(format!("{path} expires in {days} days")),
+    })
+}

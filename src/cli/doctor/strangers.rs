@@ -1,0 +1,89 @@
+//! Judges what a stranger on the network can do or read.
+
+use super::cluster::Cluster;
+use super::finding::{Check, Finding, Seen, Severity};
+use super::network::Network;
+use crate::config::{Config, Listener, Mechanism, PeerTls};
+
+pub(super) fn judge(config: &Config, network: &Network, cluster: &Seen<Cluster>) -> Vec<Finding> {
+    let enforces = cluster.as_ref().map_err(String::clone).and_then(|cluster| cluster.enforces_acls.clone());
+    let mut public = config.kafka.all_listeners();
+    public.retain(|listener| network.is_public(&listener.listen));
+    let mut found =
+        vec![open_ports(config, network, &public, &enforces), acls(config, &enforces), admin(config, network)];
+    found.extend(
+        Check::Cleartext
+            .or_ok(cleartext(config, &public), "no listener for other machines takes passwords without TLS"),
+    );
+    found
+}
+
+/// An operator who has set `security.open` knows.
+fn unless_meant(config: &Config, severity: Severity) -> Severity {
+    if config.security.open { Severity::Note } else { severity }
+}
+
+fn open_ports(config: &Config, network: &Network, public: &[Listener], enforces: &Seen<bool>) -> Finding {
+    // A cluster that is founded with a super user enforces ACLs.
+    let enforces = enforces.clone().unwrap_or(config.security.has_super_user());
+    let is_guarded = enforces && !config.security.super_users.iter().any(|user| user == "User:ANONYMOUS");
+    let open = public.iter().filter(|listener| !listener.authenticates() && !is_guarded);
+    let mut open: Vec<String> = open.map(|listener| format!("{} (for clients)", listener.listen)).collect();
+    let cluster = &config.cluster;
+    if !cluster.seeds.is_empty() && network.is_public(&cluster.listen) && config.peer_tls() != PeerTls::Required {
+        open.push(format!("{} (for brokers)", cluster.listen));
+    }
+    if open.is_empty() {
+        return Check::Strangers.ok("no port lets a stranger on another machine in");
+    }
+    Check::Strangers.found(
+        unless_meant(config, Severity::Problem),
+        format!("every client that reaches {} may read, change and delete everything", open.join(" or ")),
+        "`ottla cluster certs --dir certs` prints the lines that close a new cluster; \
+         docs/security.md has the steps for one that runs",
+    )
+}
+
+fn acls(config: &Config, enforces: &Seen<bool>) -> Finding {
+    let knows_users = config.kafka.all_listeners().iter().any(Listener::authenticates);
+    if !knows_users && !config.security.has_super_user() {
+        return Check::Acls.ok("there are no users to tell apart");
+    }
+    Check::Acls.of(enforces, |enforces| match enforces {
+        true => Check::Acls.ok("ACLs are enforced"),
+        false => {
+            Check::Acls.warning("ACLs do not count: each client that gets in may do everything", "ottla acl enforce")
+        }
+    })
+}
+
+fn admin(config: &Config, network: &Network) -> Finding {
+    match config.admin.listen.as_ref().filter(|listen| network.is_public(listen)) {
+        Some(listen) if config.admin.token.is_none() => Check::AdminPort.found(
+            unless_meant(config, Severity::Warning),
+            format!("{listen} shows the names of topics and groups to every machine that reaches it"),
+            "in [admin]: token = \"file:/etc/ottla/admin.token\", or listen = \"127.0.0.1:9644\"",
+        ),
+        Some(_) => Check::AdminPort.ok("it asks for a token"),
+        None => Check::AdminPort.ok("no other machine reaches it"),
+    }
+}
+
+fn cleartext(config: &Config, public: &[Listener]) -> Vec<Finding> {
+    let is_plain =
+        |it: &Mechanism| *it == Mechanism::Plain || (*it == Mechanism::OauthBearer && config.oauth.jwks.is_some());
+    let takes_plain = config.security.mechanisms.iter().any(is_plain);
+    let listener = |it: &Listener| {
+        Check::Cleartext.warning(
+            format!("{} takes passwords or tokens without TLS", it.listen),
+            "protocol = \"SASL_SSL\" for it, or in [security]: mechanisms = [\"SCRAM-SHA-256\", \"SCRAM-SHA-512\"]",
+        )
+    };
+    let bare = public.iter().filter(|it| takes_plain && it.protocol.has_sasl() && !it.protocol.has_tls());
+    let mut found: Vec<Finding> = bare.map(listener).collect();
+    if config.oauth.jwks.as_ref().is_some_and(|place| place.starts_with("http://")) {
+        let seen = "oauth.jwks is fetched without TLS: a host on the way can sign in as any user";
+        found.push(Check::Cleartext.warning(seen, "in [oauth]: jwks = a URL that begins with https, or a file"));
+    }
+    found
+}

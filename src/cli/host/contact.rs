@@ -1,0 +1,89 @@
+//! Gets into the cluster from a broker's machine: by the flags, or else with what the broker's configuration has.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rustls::ClientConfig;
+
+use super::broker::LocalBroker;
+use crate::cli::client::{Client, Credentials, Login};
+use crate::cli::connect::{Connect, Failure};
+use crate::config::{ClientCertificates, Config, Listener, Mechanism};
+use crate::security::ADMIN;
+use crate::security::tls::{self, client_config};
+
+/// Why there is no client.
+pub(in crate::cli) enum NoContact {
+    /// No broker was asked, for this reason.
+    NotTried(&'static str),
+    Failed(Failure),
+}
+
+impl std::fmt::Display for NoContact {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::NotTried(why) => f.write_str(why),
+            Self::Failed(failure) => failure.fmt(f),
+        }
+    }
+}
+
+/// Connects to the brokers that the flags or the profile name, or else to this machine's, if it runs.
+///
+/// # Errors
+/// The outer one if the flags or the profile are wrong.
+pub(in crate::cli) async fn contact(
+    broker: &LocalBroker,
+    connect: &Connect,
+) -> Result<Result<Client, NoContact>, Failure> {
+    let profile = connect.login.profile().map_err(Failure::Usage)?;
+    if !connect.brokers.is_empty() || profile.brokers.is_some() {
+        return match connect.client_by(&profile).await {
+            Err(usage @ Failure::Usage(_)) => Err(usage),
+            client => Ok(client.map_err(NoContact::Failed)),
+        };
+    }
+    let given = connect.login.credentials(&profile, None).map_err(Failure::Usage)?;
+    Ok(own(broker, given, connect).await)
+}
+
+async fn own(broker: &LocalBroker, given: Credentials, connect: &Connect) -> Result<Client, NoContact> {
+    let (Ok(config), Some(_)) = (&broker.config, &broker.process) else {
+        return Err(NoContact::NotTried("no broker is seen to run on this data directory; --brokers names one to ask"));
+    };
+    let login = given.login.or_else(|| admin(broker, config));
+    let mut listeners = config.kafka.all_listeners();
+    listeners.retain(|listener| listener.advertised(listener.listen.port).port != 0);
+    let rank = |it: &&Listener| (it.protocol.has_sasl() != login.is_some(), it.authenticates() && login.is_none());
+    let listener = listeners.iter().min_by_key(rank);
+    let listener = listener.ok_or(NoContact::NotTried("the broker has taken a free port; name it with --brokers"))?;
+    if listener.protocol.has_sasl() && login.is_none() {
+        return Err(NoContact::NotTried("the broker wants a login: give --user and --password-file, or --profile"));
+    }
+    let tls =
+        match given.tls {
+            _ if !listener.protocol.has_tls() => None,
+            Some(given) => Some(given),
+            None => Some(trust(config, listener.client_certificates == ClientCertificates::Required).map_err(
+                |problem| NoContact::Failed(Failure::Data { what: "the broker's certificates".to_owned(), problem }),
+            )?),
+        };
+    let credentials = Credentials { tls, login: login.filter(|_| listener.protocol.has_sasl()) };
+    let address = [listener.advertised(listener.listen.port).to_string()];
+    Client::connect(&address, credentials, connect.timeout).await.map_err(|error| NoContact::Failed(error.into()))
+}
+
+/// The login of `admin`, by SCRAM only: that does not give the password away.
+fn admin(broker: &LocalBroker, config: &Config) -> Option<Login> {
+    let secret = broker.secret(config.security.admin_password.as_ref()?).ok()?;
+    let is_scram = |it: &Mechanism| matches!(it, Mechanism::ScramSha256 | Mechanism::ScramSha512);
+    let mechanism = config.security.mechanisms.iter().copied().find(is_scram)?;
+    Some(Login { mechanism, user: ADMIN.to_owned(), secret, token_file: None })
+}
+
+/// TLS that trusts the broker's authority, or the system's if it has none. May show the broker's own certificate.
+pub(in crate::cli) fn trust(config: &Config, shows_certificate: bool) -> Result<Arc<ClientConfig>, String> {
+    let [cert, key, ca] = tls::files(&config.tls);
+    let own = cert.as_deref().zip(key.as_deref()).filter(|_| shows_certificate);
+    client_config(ca.filter(|ca: &PathBuf| ca.exists()).as_deref(), own)
+}

@@ -1,0 +1,17 @@
+//! The machine that a command runs on, and the broker on it: what `doctor`, `support` and `bench disk` look at.
+
+mod broker;
+mod contact;
+pub(super) mod probe;
+mod process;
+pub(super) mod program;
+mod units;
+mod user;
+mod volume;
+
+pub(super) use broker::{LocalBroker, Which};
+pub(super) use contact::{NoContact, contact, trust};
+pub(super) use process::{Process, listening_on};
+pub(super) use units::{in_units, now_ms};
+pub(super) use user::User;
+pub(super) use volume::Volume;

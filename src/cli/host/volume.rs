@@ -1,0 +1,67 @@
+//! The file system that a directory lies on, or would lie on once it is made.
+
+use std::fs;
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags};
+
+/// A file system, seen from one of its directories.
+pub(in crate::cli) struct Volume {
+    /// The directory, or the nearest above it that exists.
+    pub(in crate::cli) directory: PathBuf,
+    /// `None` without `/proc`.
+    pub(in crate::cli) mount: Option<Mount>,
+    pub(in crate::cli) total_bytes: u64,
+    pub(in crate::cli) free_bytes: u64,
+    /// 0 if the file system makes inodes as it needs them.
+    pub(in crate::cli) total_inodes: u64,
+    pub(in crate::cli) free_inodes: u64,
+}
+
+/// A line of `/proc/self/mountinfo`.
+pub(in crate::cli) struct Mount {
+    pub(in crate::cli) point: String,
+    /// Like `ext4`.
+    pub(in crate::cli) kind: String,
+    pub(in crate::cli) options: Vec<String>,
+}
+
+impl Volume {
+    pub(in crate::cli) fn of(directory: &Path) -> io::Result<Self> {
+        let wanted = std::path::absolute(directory)?;
+        let is_missing = |path: &&Path| fs::metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        let directory = wanted.ancestors().find(|path| !is_missing(path)).unwrap_or(&wanted).to_owned();
+        let handle = rustix::fs::open(&directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        let stat = rustix::fs::fstatvfs(&handle)?;
+        Ok(Self {
+            directory,
+            mount: mount_of(handle.as_raw_fd()),
+            total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
+            free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
+            total_inodes: stat.f_files,
+            free_inodes: stat.f_favail,
+        })
+    }
+
+    /// Whether its files are only in memory.
+    pub(in crate::cli) fn is_memory(&self) -> bool {
+        self.mount.as_ref().is_some_and(|mount| matches!(mount.kind.as_str(), "tmpfs" | "ramfs" | "devtmpfs"))
+    }
+}
+
+/// Finds the mount by its id: paths would mislead where one mount hides another.
+fn mount_of(descriptor: i32) -> Option<Mount> {
+    let about = fs::read_to_string(format!("/proc/self/fdinfo/{descriptor}")).ok()?;
+    let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
+    let mounts = fs::read("/proc/self/mountinfo").ok()?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    let (of_mount, of_system) = mounts.lines().find(|line| line.split(' ').next() == Some(id))?.split_once(" - ")?;
+    let of_system: Vec<&str> = of_system.split(' ').collect();
+    Some(Mount {
+        point: of_mount.split(' ').nth(4)?.replace(r"\040", " "),
+        kind: (*of_system.first()?).to_owned(),
+        options: of_system.get(2)?.split(',').map(str::to_owned).collect(),
+    })
+}

@@ -1,0 +1,34 @@
+//! `ottla support ...`: what an operator sends along with a question.
+
+mod archive;
+mod bundle;
+mod configuration;
+mod listing;
+mod logs;
+mod redact;
+mod scrape;
+mod states;
+mod system;
+
+use clap::Subcommand;
+
+use super::connect;
+use super::exit::Exit;
+
+/// Gather what is needed to look into a trouble.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Bundle(bundle::Args),
+}
+
+/// Runs `ottla support ...`.
+pub fn run(args: &Args) -> Exit {
+    let Command::Bundle(args) = &args.command;
+    connect::run(bundle::run(args))
+}

@@ -1,0 +1,62 @@
+//! Reads the metrics from the admin port of this machine's broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{Request, header};
+use tokio::time::timeout;
+
+use crate::cli::host::{LocalBroker, listening_on, trust};
+use crate::config::{Config, HostPort};
+use crate::net::{Connection, Network as _, TokioNetwork};
+use crate::security::http::{Failure, exchange};
+use crate::security::tls;
+
+const BYTES_MAX: usize = 64 << 20;
+
+pub(super) async fn metrics(broker: &LocalBroker, patience: Duration) -> Result<String, String> {
+    let config = broker.config.as_ref().map_err(|_| "the configuration has mistakes")?;
+    let own = broker.process.as_ref().ok_or("no broker is seen to run on this data directory")?.id;
+    let mut address = config.admin.listen.clone().filter(|it| it.port != 0).ok_or("admin.listen names no port")?;
+    // Another program must not get the token.
+    if let Some((id, name)) = listening_on(address.port, Some(own)).filter(|(id, _)| *id != own) {
+        return Err(format!("{address} is taken by {name}, process {id}"));
+    }
+    if address.is_unspecified() {
+        address = HostPort::new(if address.host.contains(':') { "::1" } else { "127.0.0.1" }, address.port);
+    }
+    let token = config.admin.token.as_ref().map(|place| broker.secret(place)).transpose();
+    let token = token.map_err(|why| format!("admin.token: {why}"))?;
+    let asked = timeout(patience, Box::pin(ask(config, &address, token))).await;
+    let body = asked.unwrap_or_else(|_| Err("no answer".into())).map_err(|error| format!("{address}: {error}"))?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
+}
+
+async fn ask(config: &Config, address: &HostPort, token: Option<String>) -> Result<Bytes, Failure> {
+    let mut request = Request::get("/metrics").header(header::HOST, address.to_string());
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+    }
+    let request = request.header(header::CONNECTION, "close").body(Full::default())?;
+    exchange(connect(config, address).await?, request, BYTES_MAX).await
+}
+
+/// A broker's certificate seldom names the address of its admin port, so the names that it must have are tried.
+async fn connect(config: &Config, address: &HostPort) -> Result<Connection, Failure> {
+    let open = async || TokioNetwork.connect(&address.to_string()).await;
+    if !config.admin.tls {
+        return Ok(open().await?);
+    }
+    let (trusted, listeners) = (trust(config, false)?, config.kafka.all_listeners());
+    let of_clients = listeners.iter().filter(|it| it.protocol.has_tls()).map(|it| it.advertised(0).host);
+    let mut refusal = Failure::from("there is no name to try");
+    for name in of_clients.chain([config.cluster.tls_name.clone(), address.host.clone()]) {
+        match tls::connect(Arc::clone(&trusted), tls::server_name(&name)?, open().await?).await {
+            Ok(connection) => return Ok(connection),
+            Err(error) => refusal = error.into(),
+        }
+    }
+    Err(refusal)
+}

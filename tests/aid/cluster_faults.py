@@ -1,0 +1,94 @@
+"""Faults of a cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import socket
+import socketserver
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from machine import DISK_CHECKS, Machine, Node
+
+from harness.programs import TESTS as ALL_TESTS
+from harness.table import eventually, expect
+
+
+def other_version(machine: Machine, node: Node, own: bytes, told: bytes) -> str:
+    """The address of a port that passes on to a broker, and changes the version in its answers."""
+
+    class Relay(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            with (
+                contextlib.suppress(ConnectionError),
+                socket.create_connection(("127.0.0.1", node.port)) as broker,
+                broker.makefile("rb") as answers,
+            ):
+                while size := self.rfile.read(4):
+                    broker.sendall(size + self.rfile.read(int.from_bytes(size)))
+                    size = answers.read(4)
+                    self.wfile.write(size + answers.read(int.from_bytes(size)).replace(own, told))
+
+    server = socketserver.ThreadingTCPServer(("127.0.0.1", node.port + 3), Relay)
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+    machine.after.callback(server.server_close)
+    machine.after.callback(server.shutdown)
+    return f"127.0.0.1:{node.port + 3}"
+
+
+def three_brokers(machine: Machine) -> None:
+    nodes = [machine.node() for _ in range(3)]
+    keys = [{"broker.id": number, "cluster.seeds": [node.seed for node in nodes]} for number in (1, 2, 3)]
+    brokers = [machine.broker(node.write(own)) for node, own in zip(nodes, keys, strict=True)]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda broker: broker.start(), brokers))
+    first, ask = nodes[0], ("--brokers", nodes[0].address)
+    machine.must("topic", "create", "orders", *ask)
+    eventually("findings", lambda: machine.doctor(first).checks("note", "warning", "problem"), [], 60)
+    expect("skipped", machine.doctor(first).checks("skipped"), sorted(DISK_CHECKS))
+
+    for name, replicas in (("pair", 2), ("single", 1)):
+        machine.must("topic", "create", name, "--replication-factor", replicas, *ask)
+    found = machine.doctor(first)
+    found.names("a topic with two", "replicas", "warning", "away: pair", "three replicas")
+    found.names("a topic with one among three brokers", "replicas", "warning", "disk: single", "three replicas")
+
+    brokers[2].kill()
+    eventually("problems", lambda: machine.doctor(first).checks("problem"), ["health"], 60)
+    machine.doctor(first).names("a broker is killed", "health", "problem", "1 broker is not there", "cluster status")
+
+    own = machine.must("--version").split()[1]
+    older = "0" * (len(own) - 4) + ".0.1"
+    relay = other_version(machine, nodes[2], f'"{own}"'.encode(), f'"{older}"'.encode())
+    nodes[2].write(keys[2] | {"kafka.advertise": relay})
+    brokers[2].prefix = machine.shim(ahead_seconds=10)
+    brokers[2].start()
+    eventually("warnings", lambda: machine.doctor(first).checks("warning"), ["clock-skew", "replicas", "versions"], 60)
+    found = machine.doctor(first)
+    found.names("a relay that tells another one", "versions", "warning", f"{older} on broker 3", "restart the older")
+    found.names("a broker is 10 s ahead", "clock-skew", "warning", "s ahead of this machine's", "set-ntp")
+    found = machine.doctor(first, prefix=machine.shim(ahead_seconds=600))
+    found.names("this machine is 10 min ahead", "clock-skew", "problem", "s behind this machine's", "set-ntp")
+
+
+def two_brokers(machine: Machine) -> None:
+    node, other = machine.node(), machine.node()
+    found = machine.doctor(node.write({"cluster.seeds": [node.seed, other.seed]}))
+    found.names("two seeds", "broker-count", "warning", "two brokers", "a third broker")
+
+
+def released_directory(machine: Machine) -> None:
+    node, other = machine.node(), machine.node()
+    shutil.copytree(ALL_TESTS / "golden" / "data-5cbd310", node.data)
+    machine.started(node)
+    machine.doctor(node).names("the data of the first release", "level", "note", "has level 1", "upgrade --apply")
+    machine.must("cluster", "upgrade", "--apply", "--brokers", node.address)
+    machine.doctor(node).has("level", "ok")
+    machine.started(other)
+    found = machine.doctor(node, "--brokers", other.address)
+    found.names("a broker of another cluster", "broker-answers", "problem", "and the data directory of", "--brokers")
+
+
+TESTS = (three_brokers, two_brokers, released_directory)
