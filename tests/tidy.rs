@@ -8,6 +8,8 @@
 mod circles;
 #[path = "tidy/code.rs"]
 mod code;
+#[path = "tidy/logged.rs"]
+mod logged;
 #[path = "tidy/used.rs"]
 mod used;
 
@@ -200,6 +202,11 @@ fn the_tree_is_tidy() {
         let text = fs::read_to_string(root.join(&document)).expect("documents are UTF-8");
         found.extend(used::dead_paths(root, &document, &text));
     }
+    let page = fs::read_to_string(root.join(logged::PAGE)).expect("the page is readable");
+    found.extend(logged::unexplained(&sources, &page));
+    found.extend(logged::dead_sections(&page, |name| {
+        fs::read_to_string(root.join("docs").join(name)).unwrap_or_default()
+    }));
     let gitignore = fs::read_to_string(root.join(".gitignore")).expect(".gitignore is readable");
     found.extend(top_level(&names_in(root), &gitignore));
     assert!(found.is_empty(), "{} untidy:\n{}", found.len(), found.join("\n"));

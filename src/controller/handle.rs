@@ -389,7 +389,7 @@ impl ControllerHandle {
             let reserve =
                 |controller: &Controller| controller.decide_producer_ids().map(|(record, block)| (vec![record], block));
             let block = self.change(reserve).await.map_err(|error| {
-                tracing::error!(%error, "no producer ids could be reserved");
+                tracing::warn!(%error, "no producer ids could be reserved");
                 Unavailable
             })?;
             *ids = ProducerIds { next: block.start, end: block.end };

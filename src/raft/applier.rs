@@ -322,7 +322,10 @@ impl Applier {
         let point = match self.log.point_at(id.index) {
             Ok(point) => point,
             // The entry that was just applied is damaged: the next checkpoint will do.
-            Err(error) => return tracing::error!(partition = %self.log.id(), %id, %error, "no checkpoint here"),
+            Err(error) => {
+                tracing::error!(partition = %self.log.id(), %id, %error, "a checkpoint is skipped: its entry cannot be read");
+                return;
+            }
         };
         let (machine, log_start) = self.machine.snapshot();
         assert_eq!(point.next_offset, self.next_offset, "offsets-follow-prefix: the log and the applier count alike");

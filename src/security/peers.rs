@@ -75,11 +75,16 @@ impl Network for SecureNetwork {
                 Ok(connection) => return Ok(connection),
                 Err(error) => error,
             };
-            let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-            if matches!(cause, Some(rustls::Error::InvalidCertificate(_))) {
-                self.0.failed(address, &error.to_string());
-            } else if !is_optional {
-                self.0.failed(address, &format!("{error}: if that broker has no certificate yet, {WHILE_CLOSING}"));
+            match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+                // The connection has ended, as when that broker stops: nothing is wrong with TLS.
+                None => tracing::debug!(peer = address, %error, "a broker went away during a TLS handshake"),
+                Some(rustls::Error::InvalidCertificate(_)) => self.0.failed(address, &error.to_string()),
+                Some(_) if *is_optional => {}
+                // A broker without TLS answers with plain HTTP/2.
+                Some(rustls::Error::InvalidMessage(_)) => {
+                    self.0.failed(address, &format!("{error}: if that broker has no certificate yet, {WHILE_CLOSING}"));
+                }
+                Some(_) => self.0.failed(address, &error.to_string()),
             }
             if !is_optional {
                 return Err(error);

@@ -119,7 +119,7 @@ pub(super) fn reply<R: Response>(version: i16, correlation_id: i32, response: &R
         Ok(frame) => Reply::Frame(frame),
         Err(error) => {
             // A handler set a field that this version lacks: a bug. A test encodes every response at every version.
-            tracing::error!(message = R::NAME, version, %error, "a response could not be encoded");
+            tracing::error!(api = R::NAME, version, %error, "a response could not be encoded");
             Reply::Close
         }
     }

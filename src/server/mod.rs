@@ -88,9 +88,9 @@ pub async fn serve_all(context: Arc<Context>, sockets: Vec<Box<dyn Listener>>, m
     let answered = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(STOP_GRACE, answered).await.is_err() {
         tracing::warn!(
-            "{} connections did not take their last replies within {} s",
-            connections.len(),
-            STOP_GRACE.as_secs()
+            connections = connections.len(),
+            seconds = STOP_GRACE.as_secs(),
+            "connections did not take their last replies, and are closed"
         );
     }
     connections.shutdown().await;

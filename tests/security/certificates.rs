@@ -10,7 +10,7 @@ use ottla::protocol::record::{BatchBuilder, NewRecord};
 use ottla::security::authority::Issued;
 use ottla::security::{ADMIN, Security};
 use rand::{RngCore as _, SeedableRng as _};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::kit::{ADMIN_PASSWORD, HOST, RUNTIME, as_admin, assert_closed, bearer, plain, through_tls, until};
 use crate::requests::{FETCH, OK, fetch, is_served, is_unrestricted};
@@ -145,6 +145,26 @@ fn only_a_broker_s_certificate_opens_the_brokers_port() {
     let mut broker = site.connect(address, Some(&site.broker_certificate(days(-1..1))));
     broker.connection.send(b"broker");
     assert_eq!(RUNTIME.block_on(first_words).unwrap(), b'b');
+}
+
+#[test]
+fn a_broker_that_goes_away_is_no_failed_handshake_and_one_without_tls_is() {
+    const HTTP2_SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
+    let site = Site::new();
+    let security = among_others(&site).unwrap();
+    let port = RUNTIME.block_on(TokioNetwork.listen("127.0.0.1:0")).unwrap();
+    let address = port.local_addr().to_string();
+    for (answer, failed) in [(&b""[..], 0), (HTTP2_SETTINGS, 1)] {
+        let other = async {
+            let mut connection = port.accept().await.unwrap();
+            connection.writer.write_all(answer).await.unwrap();
+            connection.writer.shutdown().await.unwrap();
+            connection
+        };
+        let (called, _open) = RUNTIME.block_on(async { tokio::join!(security.peer_network.connect(&address), other) });
+        assert!(called.is_err());
+        assert_eq!(security.metrics.handshakes_failed.get(), failed);
+    }
 }
 
 #[test]

@@ -62,7 +62,7 @@ impl Partitions {
         for id in &orphans {
             tracing::error!(
                 topic = wanted[id].name, partition = %id,
-                "the page cache was lost since this partition was written to, and nobody leads it: it goes on with what has survived, and acknowledged \
+                "the page cache was lost since this partition was written to, and no broker leads it: it goes on with what has survived, and acknowledged \
                  records may be gone"
             );
         }

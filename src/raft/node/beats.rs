@@ -144,7 +144,7 @@ impl Node {
                     let reached = self.liveness().acked(to, ack, now);
                     self.follow_up(to, reached);
                 }
-                Err(error) => tracing::warn!(peer = to.0, %error, "an answer to a beat"),
+                Err(error) => tracing::warn!(peer = to.0, %error, "an answer to a heartbeat cannot be read"),
             },
             Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => self.say_stranger(to, &status),
             Ok(Err(status)) => tracing::debug!(peer = to.0, %status, "a beat was not answered"),
