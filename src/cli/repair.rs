@@ -19,7 +19,7 @@ use crate::log::Hole;
 /// one. The broker must be stopped.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  ottla repair --data-dir /var/lib/ottla\n  ottla repair --config /etc/ottla.toml --apply\n  \
+    after_help = "Examples:\n  ottla repair --data-dir /var/lib/ottla\n  ottla repair --config /etc/ottla/ottla.toml --apply\n  \
 ottla repair --data-dir /var/lib/ottla --topic orders --partition 3 --apply\n\n\
 Exit codes: 0 all can be read, or was repaired; 1 something cannot be read, or a broker runs; 2 wrong arguments; 4 no such topic or partition."
 )]

@@ -31,7 +31,7 @@ use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource,
 /// majorities, the cluster goes on running: say --running, and no data directory.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla cluster unsafe-recover --data-dir /var/lib/ottla --lost 1,3\n  \
-ottla cluster unsafe-recover --config /etc/ottla.toml --lost 1,3 --apply\n  \
+ottla cluster unsafe-recover --config /etc/ottla/ottla.toml --lost 1,3 --apply\n  \
 ottla cluster unsafe-recover --running --brokers broker-2:9092 --lost 4,5 --apply\n\n\
 Exit codes: 0 done, or it could be; 1 it cannot be done, or a broker runs; 2 wrong arguments; 3 (--running) no broker answered.")]
 pub struct Args {

@@ -1,0 +1,83 @@
+{{/* A StatefulSet with a longer name gets no pods: Kubernetes puts it and a hash into a label. */}}
+{{- define "ottla.name" -}}
+{{- ternary .Release.Name (printf "%s-ottla" .Release.Name) (contains "ottla" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{/* The name by which clients find the cluster. */}}
+{{- define "ottla.host" -}}
+{{- printf "%s.%s.svc.%s" (include "ottla.name" .) .Release.Namespace .Values.clusterDomain -}}
+{{- end -}}
+
+{{/* What follows a pod's name in its broker's address. */}}
+{{- define "ottla.domain" -}}
+{{- printf "%s-brokers.%s.svc.%s" (include "ottla.name" .) .Release.Namespace .Values.clusterDomain -}}
+{{- end -}}
+
+{{- define "ottla.selector" -}}
+app.kubernetes.io/name: ottla
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{- define "ottla.labels" -}}
+{{ include "ottla.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end -}}
+
+{{/* Ends the installation where the brokers would refuse to start, or be more open than the values seem to say. */}}
+{{- define "ottla.check" -}}
+{{- with .Values.security -}}
+  {{- if and .open (or .tlsSecret .passwordSecret) -}}
+    {{- fail "security.open is set beside a Secret: a cluster is either open or closed" -}}
+  {{- else if not (or .open (and .tlsSecret .passwordSecret)) -}}
+    {{- fail "name security.tlsSecret and security.passwordSecret (docs/install.md tells how to make them), or let every pod in with --set security.open=true" -}}
+  {{- else if and $.Values.admin.tls .open -}}
+    {{- fail "admin.tls needs the certificate of security.tlsSecret" -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The configuration file that all brokers share. */}}
+{{- define "ottla.toml" -}}
+{{- $name := include "ottla.name" . -}}
+{{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
+{{- /* At most three seeds, so that more brokers change no file and restart no pod. */ -}}
+{{- $seeds := list -}}
+{{- range until (min 3 .Values.replicas | int) -}}
+  {{- $seeds = append $seeds (printf "%s-%d.%s:9192" $name . (include "ottla.domain" $)) -}}
+{{- end -}}
+{{- $short := printf "%s.%s" $name .Release.Namespace -}}
+{{- $hosts := concat (list $name $short (printf "%s.svc" $short) (include "ottla.host" .)) .Values.admin.hosts -}}
+{{- $file := dict
+  "broker" (dict "data_dir" "/var/lib/ottla")
+  "kafka" (dict "listen" (printf "%s:9092" $any))
+  "cluster" (dict "listen" (printf "%s:9192" $any) "seeds" $seeds)
+  "admin" (dict "listen" (printf "%s:9644" $any) "tls" .Values.admin.tls "hosts" $hosts)
+  "security" (dict "open" .Values.security.open) -}}
+{{- if not .Values.security.open -}}
+  {{- $_ := set $file.kafka "protocol" "SASL_SSL" -}}
+  {{- $_ := set $file "tls" (dict "dir" "/run/ottla/tls") -}}
+  {{- $_ := set $file.security "admin_password" "file:/run/ottla/password/password" -}}
+{{- end -}}
+{{- if .Values.admin.tokenSecret -}}
+  {{- $_ := set $file.admin "token" "file:/run/ottla/token/token" -}}
+{{- end -}}
+{{- range $section, $keys := .Values.config -}}
+  {{- $ours := get $file $section | default dict -}}
+  {{- range $key, $value := $keys -}}
+    {{- $full := printf "%s.%s" $section $key -}}
+    {{- if or (hasKey $ours $key) (has $full (list "broker.id" "kafka.advertise" "cluster.advertise")) -}}
+      {{- fail (printf "config.%s is set by the chart: leave it out" $full) -}}
+    {{- end -}}
+    {{- $_ := set $ours $key $value -}}
+  {{- end -}}
+  {{- $_ := set $file $section $ours -}}
+{{- end -}}
+{{- /* Helm's toToml would write whole numbers as fractions. These values read the same in JSON and TOML. */ -}}
+{{- range $section, $keys := $file }}
+[{{ $section }}]
+{{- range $key, $value := $keys }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end -}}

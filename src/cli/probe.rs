@@ -1,0 +1,121 @@
+//! `ottla probe`: the health check of an image that has no shell and no HTTP client.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::Full;
+use hyper::{Request, header};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{DigitallySignedStruct, SignatureScheme};
+
+use super::config::{environment, load};
+use super::exit::Exit;
+use crate::config::HostPort;
+use crate::net::{Connection, Network, TokioNetwork};
+use crate::security::{http, tls};
+
+const PATIENCE: Duration = Duration::from_secs(4);
+/// `/readyz` answers with one sentence.
+const ANSWER_BYTES_MAX: usize = 4096;
+
+/// Ask the broker on this machine whether it is ready.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "It finds the admin port as `ottla serve` does, in the file and the environment, and asks /readyz \
+there. Exits with 0 if the broker is ready, 1 if it is not, and 3 if it does not answer.\n\n\
+Example:\n  ottla probe --config /etc/ottla/ottla.toml"
+)]
+pub struct Args {
+    /// The broker's configuration file.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+/// Runs `ottla probe`.
+pub fn run(args: &Args) -> Exit {
+    match probe(args) {
+        Ok(()) => Exit::Done,
+        Err((exit, why)) => {
+            eprintln!("{why}");
+            exit
+        }
+    }
+}
+
+fn probe(args: &Args) -> Result<(), (Exit, String)> {
+    let config =
+        load(args.config.as_deref(), environment(), Vec::new()).map_err(|error| (Exit::Usage, error.to_string()))?;
+    let Some(mut address) = config.admin.listen.filter(|listen| listen.port != 0) else {
+        return Err((Exit::Usage, "ottla: admin.listen names no port to ask: give it one, like 127.0.0.1:9644".into()));
+    };
+    if address.is_unspecified() {
+        address = HostPort::new(if address.host.contains(':') { "::1" } else { "127.0.0.1" }, address.port);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| (Exit::Failed, format!("ottla: start the runtime: {error}")))?;
+    let asked = Box::pin(ask(&address, config.admin.tls));
+    let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
+    // Does not wait for a name lookup that hangs.
+    runtime.shutdown_background();
+    let silent = |_| Err((Exit::Unreachable, format!("no answer in {} seconds", PATIENCE.as_secs())));
+    answer.unwrap_or_else(silent).map_err(|(exit, why)| (exit, format!("ottla: not ready at {address}: {why}")))
+}
+
+async fn ask(address: &HostPort, has_tls: bool) -> Result<(), (Exit, String)> {
+    let connected = TokioNetwork.connect(&address.to_string()).await;
+    let closed = |error| (Exit::Unreachable, format!("{error}; a broker opens its admin port when it is ready"));
+    exchange(connected.map_err(closed)?, address, has_tls).await.map_err(|error| (Exit::Failed, error.to_string()))
+}
+
+async fn exchange(mut connection: Connection, address: &HostPort, has_tls: bool) -> Result<(), http::Failure> {
+    if has_tls {
+        let mut config = Arc::unwrap_or_clone(tls::client_config(None, None)?);
+        let any = AnyCertificate(config.crypto_provider().signature_verification_algorithms);
+        config.dangerous().set_certificate_verifier(Arc::new(any));
+        connection = tls::connect(Arc::new(config), tls::server_name(&address.host)?, connection).await?;
+    }
+    let request = Request::get("/readyz").header(header::HOST, address.to_string()).header(header::CONNECTION, "close");
+    http::exchange(connection, request.body(Full::default())?, ANSWER_BYTES_MAX).await.map(drop)
+}
+
+/// A broker's certificate seldom names the loopback address. The probe sends no secret, so it takes any.
+#[derive(Debug)]
+struct AnyCertificate(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _certificate: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
