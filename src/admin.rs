@@ -1,21 +1,33 @@
 //! The admin port: `/metrics` (OpenMetrics text), `/healthz` (is the process well?) and `/readyz` (does it serve?).
 //!
-//! It has no state of its own: at each request it asks [`Health`] and [`Metrics`], and changes nothing.
+//! It has no state of its own: at each request it asks [`Health`] and [`Metrics`]. Requests for other paths go to the
+//! console, if there is one.
 
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
+use axum::body::{Body, HttpBody, to_bytes};
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use crate::metrics::Metrics;
 use crate::net::BoxFuture;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// A body of at most this size has arrived when the console gets its request: a slow sender holds no place there.
+pub const SMALL_BODY_BYTES: usize = 32 << 10;
+const SMALL_BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Takes requests for the console, each with the place for its answer.
+pub type Console = mpsc::Sender<(Request, oneshot::Sender<Response>)>;
 
 /// What the admin port asks of the broker at each request. Nothing of it may block. An error is the reason, for people.
 pub trait Health: Send + Sync + 'static {
@@ -37,6 +49,11 @@ pub trait Health: Send + Sync + 'static {
     /// Whether a request with this `Authorization` header may read the metrics. Probes need none.
     fn admits(&self, _authorization: Option<&str>) -> bool {
         true
+    }
+
+    /// The console, once there is one.
+    fn console(&self) -> Option<Console> {
+        None
     }
 }
 
@@ -64,6 +81,7 @@ where
         .route("/metrics", get(show_metrics))
         .route("/healthz", get(show_healthy))
         .route("/readyz", get(show_ready))
+        .fallback(show_console)
         .with_state(Admin { metrics, health });
     axum::serve(listener, router).with_graceful_shutdown(stop).await
 }
@@ -83,6 +101,29 @@ async fn show_healthy(State(admin): State<Admin>) -> Response {
 
 async fn show_ready(State(admin): State<Admin>) -> Response {
     probe(admin.health.ready())
+}
+
+async fn show_console(State(admin): State<Admin>, mut request: Request) -> Response {
+    let Some(console) = admin.health.console() else { return StatusCode::NOT_FOUND.into_response() };
+    if announced_bytes(request.body()).is_some_and(|bytes| bytes <= SMALL_BODY_BYTES) {
+        let body = to_bytes(std::mem::take(request.body_mut()), SMALL_BODY_BYTES);
+        let Ok(Ok(body)) = timeout(SMALL_BODY_TIMEOUT, body).await else {
+            return (StatusCode::REQUEST_TIMEOUT, "the form has not arrived in time\n").into_response();
+        };
+        *request.body_mut() = body.into();
+    }
+    let (answer, answered) = oneshot::channel();
+    if console.try_send((request, answer)).is_err() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the console is busy: try again\n").into_response();
+    }
+    let failed = || (StatusCode::INTERNAL_SERVER_ERROR, "the console has failed: see the broker's log\n");
+    answered.await.unwrap_or_else(|_| failed().into_response())
+}
+
+/// The length of a body, if its request has told it.
+#[must_use]
+pub fn announced_bytes(body: &Body) -> Option<usize> {
+    body.size_hint().upper().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 fn probe(outcome: Result<(), String>) -> Response {

@@ -1,5 +1,6 @@
 //! A whole broker, built from a configuration and an environment. Production, tests and the simulation start it alike.
 
+mod admin_listener;
 mod audit;
 mod cluster_metrics;
 mod compaction;
@@ -8,12 +9,15 @@ mod env;
 mod error;
 mod group_metrics;
 mod health;
+mod history;
 pub mod identity;
 mod listeners;
 mod membership;
+mod otlp;
 mod partitions;
 mod reassignment;
 pub mod repair;
+mod resource_metrics;
 mod retry;
 mod tasks;
 mod topic_defaults;
@@ -38,7 +42,7 @@ use crate::ids::BASE64_URL;
 use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
 use crate::machine::controller::{DirectoryId, Endpoints, Level};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, Origin};
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::blocking::{DiskStopped, on_disk};
@@ -78,7 +82,7 @@ pub struct Broker {
     listener: tokio::task::JoinHandle<()>,
     /// The listeners for clients, by name; one at least.
     kafka_addresses: Vec<(String, SocketAddr)>,
-    admin_address: Option<SocketAddr>,
+    admin: Option<health::AdminPort>,
     port: Option<membership::Port>,
 }
 
@@ -130,11 +134,11 @@ impl Broker {
             health::hear_of_leaders(&partitions.node, &partitions.controller).await;
         }
         listeners.open()?;
-        let admin_address = health::start_admin(&config, security, partitions, stopping.clone()).await?;
+        let admin = health::start_admin(&config, &env.clock, security, partitions, stopping.clone()).await?;
         let kafka_addresses = listeners.addresses();
         let listener = tokio::spawn(server::serve_all(Arc::clone(&context), listeners.sockets, stopping));
         let boot_id = env.boot_id;
-        Ok(Self { parts, boot_id, context, expelled, stop, listener, kafka_addresses, admin_address, port })
+        Ok(Self { parts, boot_id, context, expelled, stop, listener, kafka_addresses, admin, port })
     }
 
     /// Where Kafka clients connect: the first listener.
@@ -158,7 +162,20 @@ impl Broker {
     /// Where `/metrics` and the health checks are, if anywhere.
     #[must_use]
     pub fn admin_address(&self) -> Option<SocketAddr> {
-        self.admin_address
+        self.admin.as_ref().map(|admin| admin.address)
+    }
+
+    /// Whether the admin port listens on loopback alone.
+    #[must_use]
+    pub fn is_admin_local(&self) -> bool {
+        self.admin.as_ref().is_some_and(|admin| admin.is_local)
+    }
+
+    /// Has the admin port pass requests for other paths than its own to a console. Only the first call counts.
+    pub fn mount(&self, console: crate::admin::Console) {
+        if let Some(admin) = &self.admin {
+            admin.console.get_or_init(|| console);
+        }
     }
 
     /// Waits until the cluster has removed or replaced this broker, which then serves nothing. Returns the reason.
@@ -215,7 +232,7 @@ impl Parts {
         let may_found = |level| listeners.may_found(config, port.is_some_and(|port| port.is_public), level);
         let (founding, known) = find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
-        let (metrics, clean) = (metrics(&security), home.was_clean());
+        let (metrics, clean) = (metrics(config, env, &home, &security), home.was_clean());
         let flusher = start_flusher(env, tuning, &home, &metrics, random.random()).await?.watch(&journal);
         let (tasks, seed) = (Arc::<Tasks>::default(), random.random());
         let node = start_node(config, env, &home, port, &known, &tasks)?;
@@ -520,10 +537,12 @@ fn mark_failed(home: &Arc<DataDir>, env: &Env) -> FatalHook {
     })
 }
 
-fn metrics(security: &Security) -> Arc<Metrics> {
+fn metrics(config: &Config, env: &Env, home: &DataDir, security: &Security) -> Arc<Metrics> {
+    let (cluster_id, cluster_name) = (home.identity.cluster_id.clone(), config.cluster.name.clone());
+    let origin = Origin { broker: config.broker.id, cluster_id, cluster_name, started: env.clock.now() };
     let apis: Vec<_> = ApiKey::ALL.iter().map(|api| (api.key(), api.spec().name)).collect();
     let errors: Vec<_> = ErrorCode::ALL.iter().map(|code| (code.0, code.name())).collect();
-    Arc::new(Metrics::new(&apis, &errors).with_security(&security.metrics))
+    Arc::new(Metrics::new(&apis, &errors).with_security(&security.metrics).with_origin(origin))
 }
 
 /// A random id in the form Kafka prints: 22 characters of URL-safe base 64.

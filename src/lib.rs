@@ -26,7 +26,7 @@
 //! - [`metrics`]: what the broker counts.
 //! - [`sync`]: locks, and the one order in which threads take them.
 //! - [`flaws`]: bugs that a simulation plants; none ships.
-//! - [`admin`]: the port for `/metrics` and the probes.
+//! - [`admin`]: the port for `/metrics`, the probes and the console.
 
 pub mod admin;
 pub mod broker;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 
+use super::partitions::Partitions;
 use crate::controller::ControllerHandle;
 use crate::coordinator::{GroupCoordinators, Work};
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
@@ -54,12 +55,37 @@ pub(super) struct GroupCounter {
 }
 
 impl GroupCounter {
+    pub(super) fn of(partitions: &Partitions) -> Self {
+        Self {
+            coordinators: Arc::clone(&partitions.coordinators),
+            controller: Arc::clone(&partitions.controller),
+            replicas: Arc::clone(&partitions.replicas),
+            metrics: Arc::clone(&partitions.metrics),
+            last: Mutex::default(),
+        }
+    }
+
     pub(super) async fn count(&self) {
         let mut last = self.last.lock().await;
-        let (mut census, mut walk) = (BTreeMap::new(), Walk::new(SHOWN_MAX));
+        let mut census = BTreeMap::new();
         for id in self.coordinators.ids() {
             let counted = Census::ask(&self.coordinators, id).await;
             census.extend(counted.or_else(|| last.remove(&id)).map(|counted| (id, counted)));
+        }
+        let states = STATES.map(|name| (name.to_owned(), 0)).into();
+        let mut figures = GroupFigures { states, ..self.positions().await };
+        for (state, count) in census.values().flat_map(|census| &census.states) {
+            *figures.states.entry((*state).to_owned()).or_default() += count;
+        }
+        figures.members = census.values().map(|census| census.members).sum();
+        *last = census;
+        self.metrics.show_groups(figures);
+    }
+
+    /// Returns how far the groups have read, and no other figure.
+    pub(super) async fn positions(&self) -> GroupFigures {
+        let mut walk = Walk::new(SHOWN_MAX);
+        for id in self.coordinators.ids() {
             let Some(replica) = self.replicas.get(id) else { continue };
             walk.begin();
             let marks = |id| self.replicas.get(id).map(|replica| replica.watermarks());
@@ -74,13 +100,7 @@ impl GroupCounter {
                 tokio::task::yield_now().await;
             }
         }
-        let mut figures = GroupFigures { states: STATES.map(|name| (name.to_owned(), 0)).into(), ..walk.figures() };
-        for (state, count) in census.values().flat_map(|census| &census.states) {
-            *figures.states.entry((*state).to_owned()).or_default() += count;
-        }
-        figures.members = census.values().map(|census| census.members).sum();
-        *last = census;
-        self.metrics.show_groups(figures);
+        walk.figures()
     }
 }
 

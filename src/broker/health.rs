@@ -1,24 +1,26 @@
 //! The admin port: metrics and health checks.
 
-use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::io::Join;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::admin_listener::AdminListener;
 use super::cluster_metrics::ClusterCounter;
 use super::error::BrokerError;
 use super::group_metrics::GroupCounter;
+use super::history;
 use super::partitions::Partitions;
+use super::resource_metrics::ResourceCounter;
 use super::transaction_metrics::TransactionCounter;
-use crate::admin::{self, Health};
+use crate::admin::{self, Console, Health};
+use crate::clock::Clock;
 use crate::config::Config;
 use crate::controller::ControllerHandle;
 use crate::ids::{PartitionId, PartitionIndex, ReplicaId};
-use crate::net::{BoxFuture, Listener, Reader, Writer};
+use crate::net::BoxFuture;
 use crate::raft::liveness::SUSPECT_AFTER;
 use crate::raft::{Flusher, Node};
 use crate::security::Security;
@@ -27,30 +29,6 @@ use crate::security::Security;
 const HEAR_WITHIN: Duration = Duration::from_secs(1);
 const HEAR_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
-/// Makes the broker's listener one of axum's.
-struct AdminListener(Box<dyn Listener>);
-
-impl axum::serve::Listener for AdminListener {
-    type Io = Join<Reader, Writer>;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, SocketAddr) {
-        loop {
-            match self.0.accept().await {
-                Ok(connection) => return (tokio::io::join(connection.reader, connection.writer), connection.peer),
-                Err(error) => {
-                    tracing::warn!(%error, "could not accept an admin connection");
-                    tokio::time::sleep(crate::server::ACCEPT_REST).await;
-                }
-            }
-        }
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.0.local_addr())
-    }
-}
-
 struct Probe {
     security: Arc<Security>,
     flusher: Arc<Flusher>,
@@ -58,6 +36,8 @@ struct Probe {
     cluster: ClusterCounter,
     groups: GroupCounter,
     transactions: TransactionCounter,
+    resources: ResourceCounter,
+    console: Arc<OnceLock<Console>>,
 }
 
 impl Health for Probe {
@@ -78,48 +58,67 @@ impl Health for Probe {
         self.security.admits_to_admin(authorization)
     }
 
+    fn console(&self) -> Option<Console> {
+        self.console.get().cloned()
+    }
+
     fn update_metrics(&self) -> BoxFuture<'_, ()> {
         self.cluster.count();
         Box::pin(async {
             self.groups.count().await;
-            self.transactions.count().await;
+            tokio::join!(self.transactions.count(), self.resources.count());
         })
     }
 }
 
 impl Probe {
     fn new(partitions: &Partitions, security: &Arc<Security>, stopping: watch::Receiver<bool>) -> Self {
-        let Partitions { node, controller, replicas, coordinators, metrics, flusher, .. } = partitions;
+        let Partitions { node, controller, replicas, metrics, flusher, .. } = partitions;
         let cluster = ClusterCounter {
             node: Arc::clone(node),
             controller: Arc::clone(controller),
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
         };
-        let groups = GroupCounter {
-            coordinators: Arc::clone(coordinators),
-            controller: Arc::clone(controller),
-            replicas: Arc::clone(replicas),
-            metrics: Arc::clone(metrics),
-            last: tokio::sync::Mutex::default(),
-        };
+        let groups = GroupCounter::of(partitions);
         let transactions = TransactionCounter {
             transactions: Arc::clone(&partitions.transactions),
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
             last: tokio::sync::Mutex::default(),
         };
-        Self { security: Arc::clone(security), flusher: Arc::clone(flusher), stopping, cluster, groups, transactions }
+        Self {
+            security: Arc::clone(security),
+            flusher: Arc::clone(flusher),
+            stopping,
+            cluster,
+            groups,
+            transactions,
+            resources: ResourceCounter::of(partitions),
+            console: Arc::default(),
+        }
     }
 }
 
-/// Serves the admin port, if one is configured. Returns its address.
+/// The admin port, while it is served.
+pub(super) struct AdminPort {
+    pub(super) address: SocketAddr,
+    /// Whether it listens on loopback alone.
+    pub(super) is_local: bool,
+    pub(super) console: Arc<OnceLock<Console>>,
+}
+
+/// Serves the admin port, and keeps the history that the console shows, if such a port is configured.
 pub(super) async fn start_admin(
     config: &Config,
+    clock: &Arc<dyn Clock>,
     security: &Arc<Security>,
     partitions: &Partitions,
     stopping: watch::Receiver<bool>,
-) -> Result<Option<SocketAddr>, BrokerError> {
+) -> Result<Option<AdminPort>, BrokerError> {
+    partitions.metrics.history().begin(clock.now().0);
+    let probe = Arc::new(Probe::new(partitions, security, stopping.clone()));
+    super::otlp::start(config, security, partitions, Arc::<Probe>::clone(&probe), stopping.clone());
     let Some(address) = &config.admin.listen else { return Ok(None) };
     let address = address.to_string();
     let listener = security.admin_network.listen(&address).await.map_err(|source| BrokerError::Listen {
@@ -128,16 +127,18 @@ pub(super) async fn start_admin(
         source,
     })?;
     let bound = listener.local_addr();
-    let probe = Probe::new(partitions, security, stopping.clone());
+    let is_local = !listener.is_public() && bound.ip().to_canonical().is_loopback();
+    let port = AdminPort { address: bound, is_local, console: Arc::clone(&probe.console) };
+    partitions.tasks.spawn(history::keep(GroupCounter::of(partitions), Arc::clone(clock)));
     let metrics = Arc::clone(&partitions.metrics);
     let mut stop = stopping;
     let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
     partitions.tasks.spawn(async move {
-        if let Err(error) = admin::serve(AdminListener(listener), metrics, Arc::new(probe), stopped).await {
+        if let Err(error) = admin::serve(AdminListener::new(listener), metrics, probe, stopped).await {
             tracing::error!(%error, "the admin port has stopped");
         }
     });
-    Ok(Some(bound))
+    Ok(Some(port))
 }
 
 /// Waits until this broker knows the leader of each partition with a live replica; for a second at most, since some

@@ -160,6 +160,11 @@ impl Failure {
         }
     }
 
+    /// Whether ACLs have refused the client.
+    pub(super) fn lacks_right(&self) -> bool {
+        matches!(self, Self::Client(error) if error.code().is_some_and(|code| NO_RIGHT.contains(&code)))
+    }
+
     /// Wraps an error of standard output.
     #[must_use]
     pub fn stdout(source: io::Error) -> Self {
@@ -184,7 +189,7 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
     if exit != Exit::Done {
         eprintln!("ottla: {failure}");
     }
-    if matches!(&failure, Failure::Client(error) if error.code().is_some_and(|code| NO_RIGHT.contains(&code))) {
+    if failure.lacks_right() {
         eprintln!("ottla: this client lacks a right; an administrator finds out why with `ottla acl why`");
     }
     exit

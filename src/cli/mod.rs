@@ -12,20 +12,30 @@ pub mod cluster;
 pub mod completion;
 pub mod config;
 pub mod connect;
+mod console;
 pub mod consume;
 pub mod data_dir;
+mod decoded;
 pub mod dev;
+pub mod doctor;
 pub mod escape;
 pub mod exit;
 pub mod group;
+mod host;
+mod input_file;
 pub mod logging;
 pub mod login;
+pub mod man;
 pub mod position;
+pub mod probe;
 pub mod produce;
+mod progress;
 pub mod quota;
+mod record_json;
 pub mod repair;
 pub mod serve;
 mod stop;
+pub mod support;
 pub mod topic;
 pub mod txn;
 pub mod user;
@@ -62,8 +72,12 @@ enum Command {
     Consume(consume::Args),
     Bench(bench::Args),
     Config(config::Args),
+    Doctor(doctor::Args),
+    Support(support::Args),
     Repair(repair::Args),
+    Probe(probe::Args),
     Completion(completion::Args),
+    Man(man::Args),
 }
 
 /// Lets all arguments of the command accept values as users type them.
@@ -107,8 +121,12 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Consume(args) => consume::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Config(args) => config::run(&args),
+        Command::Doctor(args) => doctor::run(&args),
+        Command::Support(args) => support::run(&args),
         Command::Repair(args) => repair::run(&args),
+        Command::Probe(args) => probe::run(&args),
         Command::Completion(args) => completion::run(&args, Cli::command()),
+        Command::Man(args) => man::run(&args, Cli::command()),
     };
     exit.into()
 }

@@ -145,12 +145,12 @@ impl Rates {
     }
 }
 
-fn rate(text: &str) -> Result<f64, String> {
+pub(super) fn rate(text: &str) -> Result<f64, String> {
     let rate = lenient::unquoted(text).parse().ok().and_then(Rate::new);
     rate.map(Rate::get).ok_or_else(|| "a number above 0 is wanted, without a unit".to_owned())
 }
 
-fn quota(text: &str) -> Result<Quota, String> {
+pub(super) fn quota(text: &str) -> Result<Quota, String> {
     value::find_word(Quota::ALL.iter().map(|quota| (quota.name(), *quota)), text)
 }
 
@@ -212,14 +212,14 @@ async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result
 }
 
 /// Returns the quotas whose entities have all these parts.
-async fn describe(client: &mut Client, parts: &[EntityData]) -> Result<Vec<EntryData>, ClientError> {
+pub(super) async fn describe(client: &mut Client, parts: &[EntityData]) -> Result<Vec<EntryData>, ClientError> {
     let response = client.ask(&DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
     ClientError::check("listing quotas", response.error_code, response.error_message.as_deref())?;
     let all = response.entries.into_iter().flatten();
     Ok(all.filter(|entry| parts.iter().all(|part| entry.entity.contains(part))).collect())
 }
 
-async fn alter(
+pub(super) async fn alter(
     client: &mut Client,
     entry: AlterClientQuotasEntry,
     validate_only: bool,

@@ -9,7 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::config::{LoadError, environment, load};
 use super::exit::Exit;
-use super::{logging, watchdog};
+use super::{console, logging, watchdog};
 use crate::broker::{Broker, Env};
 use crate::cli::value;
 use crate::clock::SystemClock;
@@ -21,7 +21,7 @@ use crate::net::TokioNetwork;
 /// Run a broker.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Without a file: one node on 127.0.0.1:9092, data in ./ottla-data.\n\n\
-Examples:\n  ottla serve\n  ottla serve --listen 127.0.0.1:0 --data-dir /tmp/ottla\n  ottla serve --config /etc/ottla.toml\n  \
+Examples:\n  ottla serve\n  ottla serve --listen 127.0.0.1:0 --data-dir /tmp/ottla\n  ottla serve --config /etc/ottla/ottla.toml\n  \
 OTTLA_BROKER_DURABILITY=page-cache ottla serve")]
 pub struct Args {
     /// The configuration file; every key is in config/ottla.toml.
@@ -86,7 +86,7 @@ pub fn run(args: &Args) -> Exit {
     {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!(%error, "start the runtime");
+            tracing::error!(%error, "could not start the runtime");
             return Exit::Failed;
         }
     };
@@ -102,7 +102,7 @@ async fn serve(mut config: Config) -> Exit {
     let disk = match MmapDisk::open(config.broker.data_dir.clone(), MmapOptions::default()) {
         Ok(disk) => Arc::new(disk),
         Err(error) => {
-            tracing::error!(data_dir = %config.broker.data_dir.display(), %error, "open the data directory");
+            tracing::error!(data_dir = %config.broker.data_dir.display(), %error, "could not open the data directory");
             return Exit::Failed;
         }
     };
@@ -111,7 +111,7 @@ async fn serve(mut config: Config) -> Exit {
     let stop = match stop_signal() {
         Ok(stop) => stop,
         Err(error) => {
-            tracing::error!(%error, "listen for signals");
+            tracing::error!(%error, "could not listen for signals");
             return Exit::Failed;
         }
     };
@@ -122,7 +122,7 @@ async fn serve(mut config: Config) -> Exit {
             tracing::info!("stopped before it was ready");
             return Exit::Done;
         }
-        start = Broker::start(config, env) => start,
+        start = Broker::start(config.clone(), env) => start,
     };
     let broker = match start {
         Ok(broker) => broker,
@@ -132,8 +132,11 @@ async fn serve(mut config: Config) -> Exit {
         }
     };
     if let Err(error) = watchdog::start_watchdog(Handle::current(), Arc::clone(broker.context())) {
-        tracing::error!(%error, "start the thread that watches the broker");
+        tracing::error!(%error, "could not start the thread that watches the broker");
         return Exit::Failed;
+    }
+    if let Err(error) = console::start(&broker, &config) {
+        tracing::warn!(%error, "could not start the console");
     }
     #[cfg(feature = "jemalloc")]
     let _giving_back =
@@ -212,20 +215,24 @@ fn raise_descriptor_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, "raise the limit of open files");
+        tracing::warn!(%error, "could not raise the limit of open files");
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 /// Returns the configured number of connections, or as many as there are descriptors for. The broker refuses any more.
 fn fit_connections(configured: u32, descriptors: u64) -> u32 {
-    let quarter = descriptors / 4;
-    let room = (descriptors - log_files(descriptors) - quarter.min(SPARE_DESCRIPTORS)).max(1);
-    let fitting = u32::try_from(room).unwrap_or(u32::MAX).min(configured);
+    let fitting = connections_with(descriptors).min(configured);
     if fitting < configured {
         tracing::warn!(configured, fitting, "limits.connections is more than the limit of open files allows");
     }
     fitting
+}
+
+/// The number of connections that so many descriptors leave room for.
+pub(super) fn connections_with(descriptors: u64) -> u32 {
+    let room = descriptors - log_files(descriptors) - (descriptors / 4).min(SPARE_DESCRIPTORS);
+    u32::try_from(room.max(1)).unwrap_or(u32::MAX)
 }
 
 /// The number of descriptors that log files may take.
@@ -239,7 +246,7 @@ fn boot_id() -> String {
     match std::fs::read_to_string("/proc/sys/kernel/random/boot_id") {
         Ok(id) => id.trim().to_owned(),
         Err(error) => {
-            tracing::warn!(%error, "read the kernel's boot id");
+            tracing::warn!(%error, "could not read the kernel's boot id");
             format!("unknown-{:016x}", rand::random::<u64>())
         }
     }

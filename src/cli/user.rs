@@ -68,7 +68,9 @@ pub fn run(args: &Args) -> Exit {
     connect::run(async {
         match &args.command {
             Command::Set { name, new_password_file, connect } => set(name, new_password_file.as_deref(), connect).await,
-            Command::Delete { name, if_exists, connect } => delete(name, *if_exists, connect).await,
+            Command::Delete { name, if_exists, connect } => {
+                delete_password(&mut connect.client().await?, name, *if_exists).await
+            }
             Command::List { format, connect } => list(*format, connect).await,
         }
     })
@@ -90,7 +92,11 @@ fn read_password(file: &Path) -> Result<String, Failure> {
 
 async fn set(name: &str, file: Option<&Path>, connect: &Connect) -> Result<(), Failure> {
     let password = file.map(read_password).transpose()?.unwrap_or_else(new_password);
-    let mut client = connect.client().await?;
+    set_password(&mut connect.client().await?, name, &password).await?;
+    if file.is_some() { Ok(()) } else { print_text(&format!("{password}\n")) }
+}
+
+pub(super) async fn set_password(client: &mut Client, name: &str, password: &str) -> Result<(), ClientError> {
     // A request may name a user only once.
     for (done, hash) in ScramHash::ALL.iter().enumerate() {
         let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
@@ -98,30 +104,26 @@ async fn set(name: &str, file: Option<&Path>, connect: &Connect) -> Result<(), F
             name: name.into(),
             mechanism: hash.code(),
             iterations: rounds.cast_signed(),
-            salted_password: scram::salted_password(*hash, &password, &salt, rounds).into(),
+            salted_password: scram::salted_password(*hash, password, &salt, rounds).into(),
             salt: salt.into(),
         };
         let request = AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() };
-        if let Err(error) = alter(&mut client, &request, &format!("setting the password of user {name}")).await {
-            if done > 0 {
-                eprintln!("ottla: the old password may still count for {hash}: run the command again");
-            }
-            return Err(error.into());
-        }
+        let hint = "the old password may still count for one mechanism: set the new one again";
+        let hinted = |error| if done > 0 { ClientError::Hinted { error: Box::new(error), hint } } else { error };
+        alter(client, &request, &format!("setting the password of user {name}")).await.map_err(hinted)?;
     }
-    if file.is_some() { Ok(()) } else { print_text(&format!("{password}\n")) }
+    Ok(())
 }
 
-async fn delete(name: &str, if_exists: bool, connect: &Connect) -> Result<(), Failure> {
-    let mut client = connect.client().await?;
-    let found = describe(&mut client, Some(name)).await?;
+pub(super) async fn delete_password(client: &mut Client, name: &str, if_exists: bool) -> Result<(), Failure> {
+    let found = describe(client, Some(name)).await?;
     if found.is_empty() && !if_exists {
         return Err(Failure::NotFound(format!("there is no user {name}")));
     }
     for credential in found.iter().flat_map(|user| &user.credential_infos) {
         let deletion = ScramCredentialDeletion { name: name.into(), mechanism: credential.mechanism };
         let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], upsertions: Vec::new() };
-        alter(&mut client, &request, &format!("deleting user {name}")).await?;
+        alter(client, &request, &format!("deleting user {name}")).await?;
     }
     Ok(())
 }
@@ -129,15 +131,16 @@ async fn delete(name: &str, if_exists: bool, connect: &Connect) -> Result<(), Fa
 async fn list(format: Format, connect: &Connect) -> Result<(), Failure> {
     let mut users = describe(&mut connect.client().await?, None).await?;
     users.sort_by(|a, b| a.user.cmp(&b.user));
-    let mechanisms = |user: &DescribeUserScramCredentialsResult| -> Vec<&str> {
-        user.credential_infos.iter().filter_map(|it| ScramHash::from_code(it.mechanism)).map(ScramHash::name).collect()
-    };
     if format == Format::Json {
         let users: Vec<_> = users.iter().map(|it| json!({"user": &*it.user, "mechanisms": mechanisms(it)})).collect();
         return print_json(&json!({ "users": users }));
     }
     let rows: Vec<_> = users.iter().map(|it| [value::shown(&it.user), mechanisms(it).join(",")]).collect();
     print_table(["USER", "MECHANISMS"], &rows)
+}
+
+pub(super) fn mechanisms(user: &DescribeUserScramCredentialsResult) -> Vec<&'static str> {
+    user.credential_infos.iter().filter_map(|it| ScramHash::from_code(it.mechanism)).map(ScramHash::name).collect()
 }
 
 async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest, what: &str) -> Result<(), ClientError> {
@@ -147,7 +150,7 @@ async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest, 
 }
 
 /// Returns the user of this name if there is one, or all users.
-async fn describe(
+pub(super) async fn describe(
     client: &mut Client,
     name: Option<&str>,
 ) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {

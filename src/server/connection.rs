@@ -29,6 +29,7 @@ use super::reply::{ConnectionError, Reply, Slot, other_protocol};
 use super::session::Session;
 use super::sign_in::SignIn;
 use super::stop::Stop;
+use crate::metrics::report::SlowRequest;
 use crate::net::{Connection, Reader, Writer};
 use crate::protocol::api::ApiKey;
 use crate::protocol::frame::{self, SIZE_BYTES};
@@ -56,6 +57,10 @@ const PACE_BYTES: usize = 64 << 10;
 const READ_AHEAD_BYTES_MAX: usize = 256 << 10;
 /// Slices given to one vectored write.
 const SLICES_PER_WRITE: usize = 64;
+/// A request that takes this long is remembered, unless it waits for records, for other members or after a wrong password.
+const SLOW: Duration = Duration::from_millis(100);
+const MEANT_TO_WAIT: [ApiKey; 4] = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::SaslAuthenticate];
+const PRINCIPAL_CHARS_MAX: usize = 200;
 
 /// A reply's slot with the memory that its request holds.
 struct Queued {
@@ -90,7 +95,7 @@ pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop
         closing.send_replace(true);
         outcome
     };
-    let writing = write_replies(&context, writer, queue);
+    let writing = write_replies(&context, &peer, writer, queue);
     tokio::pin!(reading, writing);
     tokio::select! {
         biased;
@@ -127,7 +132,7 @@ async fn read_requests(
         // What the client has sent behind a request that ends its connection is not carried out.
         let is_last = matches!(slot, Slot::Ready(Reply::Last(_)));
         if let Slot::Ready(_) = slot {
-            context.metrics.answered(api_key, read_at.elapsed());
+            note_answer(context, peer, api_key, read_at);
         }
         let waiting = match queued_bytes(&slot) {
             0 => None,
@@ -140,6 +145,23 @@ async fn read_requests(
         }
     }
     Ok(())
+}
+
+/// Counts the time that a request took, and remembers the request if it was slow.
+fn note_answer(context: &Context, peer: &Peer, api_key: i16, read_at: Instant) {
+    let took = read_at.elapsed();
+    context.metrics.answered(api_key, took);
+    if took < SLOW {
+        return;
+    }
+    let Some(api) = ApiKey::from_key(api_key).filter(|api| !MEANT_TO_WAIT.contains(api)) else { return };
+    context.metrics.history().note_slow(SlowRequest {
+        time_ms: context.clock.now().0,
+        api: api.to_string(),
+        took_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+        address: peer.address.to_string(),
+        principal: peer.session.principal.name().chars().take(PRINCIPAL_CHARS_MAX).collect(),
+    });
 }
 
 /// Returns how many bytes a ready reply counts; at most the limit, or it would wait forever.
@@ -292,6 +314,7 @@ const READ_AHEAD: usize = 512;
 
 async fn write_replies(
     context: &Context,
+    peer: &Peer,
     mut writer: Writer,
     mut queue: mpsc::Receiver<Queued>,
 ) -> Result<(), ConnectionError> {
@@ -310,7 +333,7 @@ async fn write_replies(
                         future.await
                     }
                 };
-                context.metrics.answered(queued.api_key, queued.read_at.elapsed());
+                note_answer(context, peer, queued.api_key, queued.read_at);
                 reply
             }
         };

@@ -7,7 +7,6 @@ use crate::cli::connect::{Connect, Failure, Format};
 use crate::cli::topic::outcome::{Outcome, check};
 use crate::machine::access::{Acl, Operation, Pattern, Permission, ResourceType};
 use crate::protocol::messages::CreateAclsRequest;
-use crate::protocol::messages::create_acls::AclCreation;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -76,16 +75,7 @@ impl Args {
 
 pub(super) async fn run(args: &Args, permission: Permission) -> Result<(), Failure> {
     let acls = args.acls(permission)?;
-    let creation = |acl: &Acl| AclCreation {
-        resource_type: acl.resource_type.code(),
-        resource_name: acl.name.as_str().into(),
-        resource_pattern_type: acl.pattern.code(),
-        principal: acl.principal.as_str().into(),
-        host: acl.host.as_str().into(),
-        operation: acl.operation.code(),
-        permission_type: acl.permission.code(),
-    };
-    let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
+    let request = CreateAclsRequest { creations: acls.iter().map(rules::creation).collect() };
     let results = args.connect.client().await?.ask_controller(&request).await?.results;
     let outcomes = acls
         .iter()

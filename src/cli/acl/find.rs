@@ -5,7 +5,6 @@ use crate::cli::client::ClientError;
 use crate::cli::connect::{Connect, Failure, Format};
 use crate::machine::access::{Acl, Operation, Pattern, Permission};
 use crate::protocol::messages::DeleteAclsRequest;
-use crate::protocol::messages::delete_acls::DeleteAclsFilter;
 
 /// How many ACLs one request deletes. A broker takes ten times as many.
 const DELETED_AT_ONCE: usize = 1000;
@@ -107,17 +106,8 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     if acls.is_empty() && !args.if_exists {
         return Err(Failure::NotFound("no ACL fits; one for a prefix is named with --prefix".to_owned()));
     }
-    let exactly = |acl: &Acl| DeleteAclsFilter {
-        resource_type_filter: acl.resource_type.code(),
-        resource_name_filter: Some(acl.name.as_str().into()),
-        pattern_type_filter: acl.pattern.code(),
-        principal_filter: Some(acl.principal.as_str().into()),
-        host_filter: Some(acl.host.as_str().into()),
-        operation: acl.operation.code(),
-        permission_type: acl.permission.code(),
-    };
     for some in acls.chunks(DELETED_AT_ONCE).filter(|_| !args.dry_run) {
-        let request = DeleteAclsRequest { filters: some.iter().map(exactly).collect() };
+        let request = DeleteAclsRequest { filters: some.iter().map(rules::exact_filter).collect() };
         for result in client.ask_controller(&request).await?.filter_results {
             ClientError::check("deleting ACLs", result.error_code, result.error_message.as_deref())?;
             for acl in &result.matching_acls {

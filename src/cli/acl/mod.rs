@@ -3,7 +3,7 @@
 mod add;
 mod enforce;
 mod find;
-mod rules;
+pub(super) mod rules;
 mod why;
 
 use clap::Subcommand;

@@ -8,14 +8,16 @@ use crate::cli::value;
 use crate::config::lenient;
 use crate::machine::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
 use crate::protocol::messages::DescribeAclsRequest;
+use crate::protocol::messages::create_acls::AclCreation;
+use crate::protocol::messages::delete_acls::DeleteAclsFilter;
 
 /// As a name or a host, it stands for all.
-pub(super) const ALL: &str = "*";
+pub(in crate::cli) const ALL: &str = "*";
 /// In a filter, the code that every value fits.
 const ANY: i8 = 1;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Resources {
+pub(in crate::cli) struct Resources {
     /// A topic, or * for all; may be repeated.
     #[arg(long, value_parser = topic)]
     topic: Vec<String>,
@@ -31,7 +33,7 @@ pub(super) struct Resources {
 }
 
 impl Resources {
-    pub(super) fn all(&self) -> Vec<(ResourceType, &str)> {
+    pub(in crate::cli) fn all(&self) -> Vec<(ResourceType, &str)> {
         let kinds = [
             (ResourceType::Topic, &self.topic),
             (ResourceType::Group, &self.group),
@@ -41,7 +43,7 @@ impl Resources {
         named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
     }
 
-    pub(super) fn one_at_least(&self) -> Result<Vec<(ResourceType, &str)>, Failure> {
+    pub(in crate::cli) fn one_at_least(&self) -> Result<Vec<(ResourceType, &str)>, Failure> {
         let missing =
             || Failure::Usage("name a resource: --topic, --group, --transactional-id or --cluster".to_owned());
         Some(self.all()).filter(|all| !all.is_empty()).ok_or_else(missing)
@@ -49,7 +51,7 @@ impl Resources {
 }
 
 /// How a name is meant. The cluster has only one.
-pub(super) fn pattern(kind: ResourceType, is_prefix: bool) -> Pattern {
+pub(in crate::cli) fn pattern(kind: ResourceType, is_prefix: bool) -> Pattern {
     if is_prefix && kind != ResourceType::Cluster { Pattern::Prefixed } else { Pattern::Literal }
 }
 
@@ -63,15 +65,15 @@ fn topic(text: &str) -> Result<String, String> {
     }
 }
 
-pub(super) fn principal(text: &str) -> Result<String, String> {
+pub(in crate::cli) fn principal(text: &str) -> Result<String, String> {
     value::user(text).map(|user| format!("User:{user}"))
 }
 
-pub(super) fn operation(text: &str) -> Result<Operation, String> {
+pub(in crate::cli) fn operation(text: &str) -> Result<Operation, String> {
     value::find_word(Operation::ALL.iter().map(|operation| (operation.name(), *operation)), text)
 }
 
-pub(super) fn host(text: &str) -> Result<String, String> {
+pub(in crate::cli) fn host(text: &str) -> Result<String, String> {
     match lenient::unquoted(text) {
         host if host == ALL || host.parse::<ipnet::IpNet>().is_ok() || value::ip(host).is_ok() => Ok(host.to_owned()),
         _ => Err("an IP address, a range like 10.0.0.0/8, or * is wanted".to_owned()),
@@ -79,7 +81,7 @@ pub(super) fn host(text: &str) -> Result<String, String> {
 }
 
 /// Returns all ACLs of the cluster, by principal. Those of kinds that this version does not know are left out.
-pub(super) async fn fetch(client: &mut Client) -> Result<Vec<Acl>, ClientError> {
+pub(in crate::cli) async fn fetch(client: &mut Client) -> Result<Vec<Acl>, ClientError> {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,
         resource_name_filter: None,
@@ -109,12 +111,37 @@ pub(super) async fn fetch(client: &mut Client) -> Result<Vec<Acl>, ClientError> 
     Ok(all)
 }
 
-pub(super) fn to_json(acl: &Acl) -> Value {
+pub(in crate::cli) fn creation(acl: &Acl) -> AclCreation {
+    AclCreation {
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.name.as_str().into(),
+        resource_pattern_type: acl.pattern.code(),
+        principal: acl.principal.as_str().into(),
+        host: acl.host.as_str().into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    }
+}
+
+/// The filter that fits this ACL and no other.
+pub(in crate::cli) fn exact_filter(acl: &Acl) -> DeleteAclsFilter {
+    DeleteAclsFilter {
+        resource_type_filter: acl.resource_type.code(),
+        resource_name_filter: Some(acl.name.as_str().into()),
+        pattern_type_filter: acl.pattern.code(),
+        principal_filter: Some(acl.principal.as_str().into()),
+        host_filter: Some(acl.host.as_str().into()),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    }
+}
+
+pub(in crate::cli) fn to_json(acl: &Acl) -> Value {
     json!({"principal": acl.principal, "permission": acl.permission.name(), "operation": acl.operation.name(),
            "resource_type": acl.resource_type.name(), "name": acl.name, "pattern": acl.pattern.name(), "host": acl.host})
 }
 
-pub(super) fn print(acls: &[Acl], format: Format) -> Result<(), Failure> {
+pub(in crate::cli) fn print(acls: &[Acl], format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return print_json(&json!({ "acls": acls.iter().map(to_json).collect::<Vec<_>>() }));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::connection::{Connection, Endpoint};
+use super::connection::{Connection, Endpoint, Shortcut};
 use super::credentials::Credentials;
 use super::error::ClientError;
 use crate::protocol::api::ApiKey;
@@ -22,6 +22,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct Client {
     bootstrap: Vec<String>,
     credentials: Credentials,
+    shortcut: Option<Shortcut>,
     timeout: Duration,
     /// The connection to one of the given addresses.
     first: Connection,
@@ -43,11 +44,25 @@ impl Client {
         credentials: Credentials,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
+        Self::connect_by(bootstrap, None, credentials, timeout).await
+    }
+
+    /// As [`Client::connect`], with a shortcut to one broker.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn connect_by(
+        bootstrap: &[String],
+        shortcut: Option<Shortcut>,
+        credentials: Credentials,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
         let mut client = Self {
             bootstrap: bootstrap.to_vec(),
             timeout,
-            first: open_any(bootstrap, &credentials, timeout).await?,
+            first: open_any(bootstrap, shortcut.as_ref(), &credentials, timeout).await?,
             credentials,
+            shortcut,
             brokers: BTreeMap::new(),
             controller: -1,
             connections: BTreeMap::new(),
@@ -107,7 +122,7 @@ impl Client {
             // The given brokers may be away while others, known from their metadata, are up.
             let learnt = self.brokers.values().filter(|address| !self.bootstrap.contains(address));
             let all: Vec<String> = self.bootstrap.iter().chain(learnt).cloned().collect();
-            self.first = open_any(&all, &self.credentials, self.timeout).await?;
+            self.first = open_any(&all, self.shortcut.as_ref(), &self.credentials, self.timeout).await?;
         }
         Ok(&mut self.first)
     }
@@ -135,7 +150,8 @@ impl Client {
             api: ApiKey::Metadata,
             what: format!("broker {id}"),
         })?;
-        Ok(Connection::open(&self.endpoint(address), self.timeout).await?.limited_to(self.version_limits))
+        let opened = Connection::open_by(&self.endpoint(address), self.shortcut.as_ref(), self.timeout).await?;
+        Ok(opened.limited_to(self.version_limits))
     }
 
     /// Asks any broker.
@@ -270,12 +286,14 @@ pub(super) fn address(host: &str, port: i32) -> String {
 
 async fn open_any(
     bootstrap: &[String],
+    shortcut: Option<&Shortcut>,
     credentials: &Credentials,
     timeout: Duration,
 ) -> Result<Connection, ClientError> {
     let mut errors = Vec::new();
     for broker in bootstrap {
-        match Connection::open(&Endpoint { address: broker.clone(), credentials: credentials.clone() }, timeout).await {
+        let endpoint = Endpoint { address: broker.clone(), credentials: credentials.clone() };
+        match Connection::open_by(&endpoint, shortcut, timeout).await {
             Ok(connection) => return Ok(connection),
             Err(error @ ClientError::Denied { .. }) => return Err(error),
             Err(error) => errors.push(credentials.hinted(error, ApiKey::ApiVersions)),

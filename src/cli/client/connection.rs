@@ -76,6 +76,15 @@ pub struct Endpoint {
     pub credentials: Credentials,
 }
 
+/// The way to a broker on this machine. From inside a container, the address that it advertises may lead nowhere.
+#[derive(Clone, Debug)]
+pub struct Shortcut {
+    /// The `host:port` that clients are told, and that its certificate is checked for.
+    pub advertised: String,
+    /// The `host:port` on which it listens.
+    pub bound: String,
+}
+
 /// A connection whose versions have been agreed on, and whose client has signed in.
 #[derive(Debug)]
 pub struct Connection {
@@ -101,9 +110,19 @@ impl Connection {
     /// # Errors
     /// If the broker cannot be reached, does not answer as a Kafka broker does, or refuses the client.
     pub async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ClientError> {
+        Self::open_by(endpoint, None, patience).await
+    }
+
+    /// As [`Connection::open`], by the shortcut if that leads to this broker.
+    pub(super) async fn open_by(
+        endpoint: &Endpoint,
+        shortcut: Option<&Shortcut>,
+        patience: Duration,
+    ) -> Result<Self, ClientError> {
         let Endpoint { address: broker, credentials } = endpoint;
         let connect = |source| ClientError::Connect { broker: broker.to_owned(), source };
-        let stream = match timeout(patience, connect_to(broker)).await {
+        let dialled = shortcut.filter(|it| it.advertised == *broker).map_or(broker, |it| &it.bound);
+        let stream = match timeout(patience, connect_to(dialled)).await {
             Ok(connected) => connected.map_err(connect)?,
             Err(_) => return Err(connect(io::Error::from(io::ErrorKind::TimedOut))),
         };

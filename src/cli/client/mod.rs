@@ -6,18 +6,23 @@
 
 mod batches;
 mod cluster;
+mod configs;
 mod connection;
 mod coordinator;
 mod credentials;
 mod error;
 mod leaders;
+mod report;
 mod sasl;
 mod stream;
 mod transaction;
 
 pub use batches::{Batches, BatchesError};
 pub use cluster::{Client, RETRY_PAUSE};
-pub use connection::{CLIENT_ID, Connection, Endpoint, ReadFrameError, Versions, newest, read_frame, take_frame};
+pub use configs::{SOURCE_TOPIC, TOPIC_RESOURCE};
+pub use connection::{
+    CLIENT_ID, Connection, Endpoint, ReadFrameError, Shortcut, Versions, newest, read_frame, take_frame,
+};
 pub use credentials::{Credentials, Login, read_secret, secret};
 pub use error::ClientError;
 pub use leaders::{Found, OffsetSpec, group_by_leader};

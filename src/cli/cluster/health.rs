@@ -9,71 +9,71 @@ use crate::protocol::messages::DescribeClusterResponse;
 
 /// A partition as a broker describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Partition {
-    pub(super) topic: String,
-    pub(super) partition: i32,
+pub(in crate::cli) struct Partition {
+    pub(in crate::cli) topic: String,
+    pub(in crate::cli) partition: i32,
     /// The broker that leads it, or -1.
-    pub(super) leader: i32,
-    pub(super) replicas: Vec<i32>,
-    pub(super) in_sync: Vec<i32>,
-    pub(super) offline: Vec<i32>,
+    pub(in crate::cli) leader: i32,
+    pub(in crate::cli) replicas: Vec<i32>,
+    pub(in crate::cli) in_sync: Vec<i32>,
+    pub(in crate::cli) offline: Vec<i32>,
     /// How many offsets the replicas that are not in sync lack, by broker, as far as it is known.
-    pub(super) lag: BTreeMap<i32, i64>,
+    pub(in crate::cli) lag: BTreeMap<i32, i64>,
 }
 
 /// A partition whose replicas are moving.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Move {
-    pub(super) topic: String,
-    pub(super) partition: i32,
+pub(in crate::cli) struct Move {
+    pub(in crate::cli) topic: String,
+    pub(in crate::cli) partition: i32,
     /// The brokers that get a replica.
-    pub(super) adding: Vec<i32>,
+    pub(in crate::cli) adding: Vec<i32>,
     /// The brokers that lose theirs.
-    pub(super) removing: Vec<i32>,
+    pub(in crate::cli) removing: Vec<i32>,
 }
 
 /// The moves in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Moves {
-    pub(super) under_way: Vec<Move>,
+pub(in crate::cli) struct Moves {
+    pub(in crate::cli) under_way: Vec<Move>,
     /// The brokers that are drained.
-    pub(super) drained: Vec<i32>,
+    pub(in crate::cli) drained: Vec<i32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Broker {
+pub(in crate::cli) struct Broker {
     /// Where clients connect, if the cluster lists the broker.
-    address: Option<String>,
-    rack: Option<String>,
-    is_up: bool,
-    is_drained: bool,
-    leaders: usize,
-    replicas: usize,
+    pub(in crate::cli) address: Option<String>,
+    pub(in crate::cli) rack: Option<String>,
+    pub(in crate::cli) is_up: bool,
+    pub(in crate::cli) is_drained: bool,
+    pub(in crate::cli) leaders: usize,
+    pub(in crate::cli) replicas: usize,
 }
 
 /// The state of a cluster, and what is wrong with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Health {
-    cluster_id: String,
+pub(in crate::cli) struct Health {
+    pub(in crate::cli) cluster_id: String,
     /// `None` if no controller is known.
-    controller: Option<i32>,
-    brokers: BTreeMap<i32, Broker>,
-    topics: usize,
-    pub(super) partitions: usize,
+    pub(in crate::cli) controller: Option<i32>,
+    pub(in crate::cli) brokers: BTreeMap<i32, Broker>,
+    pub(in crate::cli) topics: usize,
+    pub(in crate::cli) partitions: usize,
     /// Partitions that no running broker leads.
-    pub(super) leaderless: Vec<Partition>,
+    pub(in crate::cli) leaderless: Vec<Partition>,
     /// Partitions that have a leader, but a replica that is away or behind.
-    pub(super) under_replicated: Vec<Partition>,
-    pub(super) moving: Vec<Move>,
+    pub(in crate::cli) under_replicated: Vec<Partition>,
+    pub(in crate::cli) moving: Vec<Move>,
     /// Topics with two replicas: they take no writes while either broker is away.
     two_replicas: BTreeSet<String>,
     /// `None` if the cluster has no levels.
-    pub(super) levels: Option<Levels>,
+    pub(in crate::cli) levels: Option<Levels>,
 }
 
 impl Health {
     /// Judges what a broker said of its cluster.
-    pub(super) fn of(cluster: &DescribeClusterResponse, mut all: Vec<Partition>, moves: Moves) -> Self {
+    pub(in crate::cli) fn of(cluster: &DescribeClusterResponse, mut all: Vec<Partition>, moves: Moves) -> Self {
         let mut brokers: BTreeMap<i32, Broker> = BTreeMap::new();
         for broker in &cluster.brokers {
             let (host, port) = (&*broker.host, broker.port);
@@ -120,7 +120,7 @@ impl Health {
     }
 
     /// Describes topics with two replicas, which are no fault yet. Names at most `limit` of them.
-    pub(super) fn warning(&self, limit: usize) -> Option<String> {
+    pub(in crate::cli) fn warning(&self, limit: usize) -> Option<String> {
         let number = self.two_replicas.len();
         let named = self.two_replicas.iter().take(limit).map(String::as_str).collect::<Vec<_>>().join(", ");
         let more = if number > limit { format!(" and {} more", number - limit) } else { String::new() };
@@ -132,16 +132,16 @@ impl Health {
         })
     }
 
-    pub(super) fn replicas_on(&self, broker: i32) -> usize {
+    pub(in crate::cli) fn replicas_on(&self, broker: i32) -> usize {
         self.brokers.get(&broker).map_or(0, |broker| broker.replicas)
     }
 
-    pub(super) fn is_healthy(&self) -> bool {
+    pub(in crate::cli) fn is_healthy(&self) -> bool {
         self.problems().is_empty()
     }
 
     /// What is wrong, the worst first.
-    fn problems(&self) -> Vec<String> {
+    pub(in crate::cli) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.controller.is_none() {
             problems.push("nobody decides for the cluster (no controller)".to_owned());
@@ -159,7 +159,7 @@ impl Health {
     }
 
     /// The lines above the table of brokers.
-    pub(super) fn summary(&self) -> String {
+    pub(in crate::cli) fn summary(&self) -> String {
         let problems = self.problems();
         let health =
             if problems.is_empty() { "healthy".to_owned() } else { format!("NOT HEALTHY: {}", problems.join("; ")) };
@@ -177,7 +177,7 @@ impl Health {
         )
     }
 
-    pub(super) fn broker_rows(&self) -> Vec<[String; 6]> {
+    pub(in crate::cli) fn broker_rows(&self) -> Vec<[String; 6]> {
         let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let row = |(id, broker): (&i32, &Broker)| {
             let state = if broker.is_up { "up" } else { "not there" };
@@ -193,7 +193,7 @@ impl Health {
     }
 
     /// Returns everything as JSON, with at most `limit` entries in each list.
-    pub(super) fn json(&self, limit: usize) -> Value {
+    pub(in crate::cli) fn json(&self, limit: usize) -> Value {
         let broker = |(id, broker): (&i32, &Broker)| {
             json!({"broker": id, "address": broker.address, "rack": broker.rack, "is_up": broker.is_up,
                    "is_drained": broker.is_drained, "leaders": broker.leaders, "replicas": broker.replicas})
@@ -213,7 +213,7 @@ impl Health {
 }
 
 impl Move {
-    pub(super) fn row(&self) -> [String; 4] {
+    pub(in crate::cli) fn row(&self) -> [String; 4] {
         let list = |brokers: &[i32]| match brokers {
             [] => "-".to_owned(),
             _ => brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
@@ -228,12 +228,12 @@ impl Move {
 
 impl Partition {
     /// The brokers whose replicas are away or behind.
-    pub(super) fn missing(&self) -> impl Iterator<Item = i32> {
+    pub(in crate::cli) fn missing(&self) -> impl Iterator<Item = i32> {
         let is_missing = |broker: &&i32| !self.in_sync.contains(broker) || self.offline.contains(broker);
         self.replicas.iter().filter(is_missing).copied()
     }
 
-    pub(super) fn row(&self) -> [String; 6] {
+    pub(in crate::cli) fn row(&self) -> [String; 6] {
         let list = |brokers: &[i32]| brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let leader = if self.leader < 0 { "-".to_owned() } else { self.leader.to_string() };
         let missing = self.missing().map(|broker| match self.lag.get(&broker) {

@@ -2,9 +2,9 @@
 
 mod certs;
 mod drain;
-mod health;
+pub(super) mod health;
 mod remove;
-mod status;
+pub(super) mod status;
 mod unsafe_recover;
 mod upgrade;
 

@@ -100,7 +100,7 @@ async fn look_with(kept: &mut Option<Client>, args: &Args) -> Result<Health, Fai
 }
 
 /// Returns the cluster's state, with the lag of those replicas that will be shown as behind.
-async fn measured(client: &mut Client, limit: usize) -> Result<Health, ClientError> {
+pub(in crate::cli) async fn measured(client: &mut Client, limit: usize) -> Result<Health, ClientError> {
     let mut health = look(client).await?;
     let shown = health.under_replicated.len().min(limit);
     measure(client, &mut health.under_replicated[..shown]).await;
@@ -141,7 +141,7 @@ async fn measure(client: &mut Client, partitions: &mut [Partition]) {
 }
 
 /// Returns the cluster's state.
-pub(super) async fn look(client: &mut Client) -> Result<Health, ClientError> {
+pub(in crate::cli) async fn look(client: &mut Client) -> Result<Health, ClientError> {
     let cluster = describe(client).await?;
     let partitions = match described(client).await {
         // An older broker lacks the API.
@@ -157,7 +157,7 @@ pub(super) async fn look(client: &mut Client) -> Result<Health, ClientError> {
 }
 
 /// The moves of replicas that are under way.
-async fn under_way(client: &mut Client) -> Result<Vec<Move>, ClientError> {
+pub(in crate::cli) async fn under_way(client: &mut Client) -> Result<Vec<Move>, ClientError> {
     let response = match client.ask_controller(&ListPartitionReassignmentsRequest::default()).await {
         // A broker that lacks this API moves nothing.
         Err(ClientError::Version { .. }) => return Ok(Vec::new()),
@@ -192,7 +192,7 @@ async fn drained(client: &mut Client, cluster: &DescribeClusterResponse) -> Resu
 }
 
 /// Returns the cluster's brokers, including those that are away.
-pub(super) async fn describe(client: &mut Client) -> Result<DescribeClusterResponse, ClientError> {
+pub(in crate::cli) async fn describe(client: &mut Client) -> Result<DescribeClusterResponse, ClientError> {
     let request = DescribeClusterRequest { endpoint_type: BROKERS, ..DescribeClusterRequest::default() };
     // The field that asks for brokers that are away came with version 2.
     let request = match client.any().await?.version(ApiKey::DescribeCluster)? {

@@ -23,8 +23,8 @@ pub struct Args {
 /// The cluster's level, and the newest level that one of its brokers knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Levels {
-    pub(super) now: i16,
-    pub(super) newest: i16,
+    pub(in crate::cli) now: i16,
+    pub(in crate::cli) newest: i16,
 }
 
 /// Asks a broker for the levels; `None` if it is Apache Kafka's, or of a version without levels.

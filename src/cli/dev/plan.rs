@@ -139,6 +139,11 @@ impl Plan {
         }
         let (data, kept) = (data.path.display(), if data.is_temporary { "removed" } else { "kept" });
         text += &format!("  data in {data}, {kept} at the end\n\n");
+        text += &format!("  console: http://{}/", Self::address(self.ports(1)[2].0));
+        text += &match &self.secure {
+            None => "\n\n".to_owned(),
+            Some(directory) => format!(" (user admin, password in {})\n\n", directory.password_file().display()),
+        };
         text += &match &self.secure {
             None => format!(
                 "  export OTTLA_BROKERS={bootstrap}\n  ottla topic create orders --partitions 3\n  ottla cluster status\n  \

@@ -50,7 +50,7 @@ fn lag(standings: &Standings) -> i64 {
 }
 
 /// Returns a group as JSON, with the same keys for both types. A key is null if groups of that type do not have it.
-fn json(name: &str, group: &Group, standings: &Standings) -> Value {
+pub(in crate::cli) fn json(name: &str, group: &Group, standings: &Standings) -> Value {
     let offsets = standings.iter().map(|(partition, standing)| standing.json(partition));
     json!({"group": name, "state": group.state, "type": group.kind.name(), "protocol_type": group.protocol_type,
            "protocol": group.protocol, "assignor": group.assignor(), "coordinator": group.coordinator,

@@ -19,7 +19,7 @@ const CONSUMER_MEMBER: i8 = 1;
 
 /// The protocol of a group or of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(in crate::cli) enum Kind {
     /// The members assign the partitions themselves.
     Classic,
     /// The coordinator assigns the partitions (KIP-848).
@@ -27,7 +27,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn name(self) -> &'static str {
+    pub(in crate::cli) fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
@@ -36,38 +36,38 @@ impl Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Group {
-    pub(super) kind: Kind,
-    pub(super) state: String,
+pub(in crate::cli) struct Group {
+    pub(in crate::cli) kind: Kind,
+    pub(in crate::cli) state: String,
     /// The broker that coordinates it.
-    pub(super) coordinator: i32,
+    pub(in crate::cli) coordinator: i32,
     /// What the members are: consumers, or something else that shares work, like Kafka Connect.
-    pub(super) protocol_type: String,
+    pub(in crate::cli) protocol_type: String,
     /// The protocol that the members agreed on, for consumers the assignor; empty before that.
-    pub(super) protocol: String,
+    pub(in crate::cli) protocol: String,
     /// The group's epoch, and the epoch of its last assignment. A classic group reports neither.
-    pub(super) epochs: Option<(i32, i32)>,
-    pub(super) members: Vec<Member>,
+    pub(in crate::cli) epochs: Option<(i32, i32)>,
+    pub(in crate::cli) members: Vec<Member>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Member {
-    pub(super) id: String,
-    pub(super) instance: Option<String>,
-    pub(super) client: String,
-    pub(super) host: String,
+pub(in crate::cli) struct Member {
+    pub(in crate::cli) id: String,
+    pub(in crate::cli) instance: Option<String>,
+    pub(in crate::cli) client: String,
+    pub(in crate::cli) host: String,
     /// The protocol that it speaks: a group of consumers may have members of both (KIP-848).
-    pub(super) kind: Option<Kind>,
+    pub(in crate::cli) kind: Option<Kind>,
     /// The member's epoch. A classic group reports none.
-    pub(super) epoch: Option<i32>,
-    pub(super) share: Assignment,
+    pub(in crate::cli) epoch: Option<i32>,
+    pub(in crate::cli) share: Assignment,
     /// The target assignment. In a classic group it equals `share`.
-    pub(super) target: Assignment,
+    pub(in crate::cli) target: Assignment,
 }
 
 /// A member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Assignment {
+pub(in crate::cli) enum Assignment {
     /// The partitions by topic, both in order.
     Partitions(Vec<(String, Vec<i32>)>),
     /// An assignment that is no consumer's, of this many bytes.
@@ -76,7 +76,7 @@ pub(super) enum Assignment {
 
 impl Group {
     /// The assignor, if this is a group of consumers that has agreed on one.
-    pub(super) fn assignor(&self) -> Option<&str> {
+    pub(in crate::cli) fn assignor(&self) -> Option<&str> {
         (self.protocol_type == CONSUMER && !self.protocol.is_empty()).then_some(&*self.protocol)
     }
 
@@ -107,7 +107,7 @@ impl Group {
 
 impl Member {
     /// The target assignment, if the member does not have it yet.
-    pub(super) fn moving_to(&self) -> Option<&Assignment> {
+    pub(in crate::cli) fn moving_to(&self) -> Option<&Assignment> {
         (self.target != self.share).then_some(&self.target)
     }
 
@@ -171,7 +171,7 @@ impl Assignment {
 ///
 /// # Errors
 /// [`Failure::NoGroup`] if there is none of that name.
-pub(super) async fn described(client: &mut Client, name: &str) -> Result<Group, Failure> {
+pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result<Group, Failure> {
     let coordinator = client.coordinator(name).await?;
     // Brokers before Kafka 3.7 lack this API, and later ones may have it switched off.
     if client.broker(coordinator).await?.version(ApiKey::ConsumerGroupDescribe).is_ok() {

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::cli::client::ClientError;
+use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
 use crate::cli::value;
 use crate::protocol::messages::ListGroupsRequest;
@@ -31,18 +31,20 @@ pub struct Args {
     connect: Connect,
 }
 
-pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut client = args.connect.client().await?;
+/// Returns the groups of all brokers that the client may see.
+pub(in crate::cli) async fn all_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
     let brokers: Vec<i32> = client.brokers().keys().copied().collect();
-    let mut groups: Vec<ListedGroup> = Vec::new();
+    let mut groups = Vec::new();
     for broker in brokers {
         let response = client.ask_broker(broker, &ListGroupsRequest::default()).await?;
-        if response.error_code.is_error() {
-            let what = format!("ListGroups of broker {broker}");
-            return Err(ClientError::Refused { what, code: response.error_code, message: None }.into());
-        }
+        ClientError::check(&format!("ListGroups of broker {broker}"), response.error_code, None)?;
         groups.extend(response.groups);
     }
+    Ok(groups)
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    let mut groups = all_groups(&mut args.connect.client().await?).await?;
     let is_wanted =
         |of: &[String], value: &str| of.is_empty() || of.iter().any(|wanted| wanted.eq_ignore_ascii_case(value));
     groups.retain(|group| is_wanted(&args.state, &group.group_state) && is_wanted(&args.types, &group.group_type));

@@ -3,15 +3,16 @@
 mod delete;
 mod delete_offsets;
 mod describe;
-mod description;
+pub(super) mod description;
 mod export;
 mod import;
 mod lag;
-mod list;
+pub(super) mod list;
 mod members;
-mod offsets;
-mod reset;
+pub(super) mod offsets;
+pub(super) mod reset;
 
+pub(super) use describe::json;
 pub(super) use offsets::committed;
 
 use clap::Subcommand;

@@ -24,25 +24,25 @@ pub(in crate::cli) type Partition = (String, i32);
 
 /// A group's offset in one partition, and where the partition begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PartitionProgress {
+pub(in crate::cli) struct PartitionProgress {
     /// `None` if a member has the partition and has not committed yet: only the member knows where it began.
-    pub(super) committed: Option<i64>,
-    pub(super) start: i64,
-    pub(super) end: i64,
+    pub(in crate::cli) committed: Option<i64>,
+    pub(in crate::cli) start: i64,
+    pub(in crate::cli) end: i64,
 }
 
 impl PartitionProgress {
     /// How many of the records that are still there the group has not read.
-    pub(super) fn lag(self) -> Option<i64> {
+    pub(in crate::cli) fn lag(self) -> Option<i64> {
         self.committed.map(|committed| self.end.saturating_sub(committed.max(self.start)).max(0))
     }
 
-    pub(super) fn json(self, partition: &Partition) -> Value {
+    pub(in crate::cli) fn json(self, partition: &Partition) -> Value {
         json!({"topic": partition.0, "partition": partition.1, "committed": self.committed, "log_start_offset": self.start,
                "high_watermark": self.end, "lag": self.lag()})
     }
 
-    pub(super) fn row(self, partition: &Partition) -> [String; 6] {
+    pub(in crate::cli) fn row(self, partition: &Partition) -> [String; 6] {
         let numbers = [self.committed, Some(self.start), Some(self.end), self.lag()];
         let [committed, start, end, lag] =
             numbers.map(|number| number.map_or_else(|| "-".to_owned(), |number| number.to_string()));
@@ -51,13 +51,21 @@ impl PartitionProgress {
 }
 
 /// The columns of [`PartitionProgress::row`].
-pub(super) const COLUMNS: [&str; 6] = ["TOPIC", "PARTITION", "COMMITTED", "LOG-START", "HIGH-WATERMARK", "LAG"];
+pub(in crate::cli) const COLUMNS: [&str; 6] = ["TOPIC", "PARTITION", "COMMITTED", "LOG-START", "HIGH-WATERMARK", "LAG"];
 
 /// Returns every offset that a group has committed.
 pub(in crate::cli) async fn committed(
     client: &mut Client,
     group: &str,
 ) -> Result<BTreeMap<Partition, i64>, ClientError> {
+    Ok(commits(client, group).await?.into_iter().map(|(partition, (offset, _))| (partition, offset)).collect())
+}
+
+/// As [`committed`], each offset with the metadata that its consumer has stored.
+pub(in crate::cli) async fn commits(
+    client: &mut Client,
+    group: &str,
+) -> Result<BTreeMap<Partition, (i64, String)>, ClientError> {
     let coordinator = client.coordinator(group).await?;
     let version = client.broker(coordinator).await?.version(ApiKey::OffsetFetch)?;
     let require_stable = client.reads_committed() && version >= STABLE_FROM;
@@ -79,22 +87,27 @@ pub(in crate::cli) async fn committed(
         return Err(refused(code));
     }
     let mut found = BTreeMap::new();
+    let mut add = |topic: &str, partition: i32, offset: i64, metadata: Option<&str>| {
+        found.insert((topic.to_owned(), partition), (offset, metadata.unwrap_or_default().to_owned()));
+    };
     for topic in &response.topics {
-        let of = topic.partitions.iter().map(|it| ((topic.name.to_string(), it.partition_index), it.committed_offset));
-        found.extend(of);
+        for it in &topic.partitions {
+            add(&topic.name, it.partition_index, it.committed_offset, it.metadata.as_deref());
+        }
     }
     for topic in response.groups.iter().flat_map(|group| &group.topics) {
-        let of = topic.partitions.iter().map(|it| ((topic.name.to_string(), it.partition_index), it.committed_offset));
-        found.extend(of);
+        for it in &topic.partitions {
+            add(&topic.name, it.partition_index, it.committed_offset, it.metadata.as_deref());
+        }
     }
-    found.retain(|_, offset| *offset >= 0);
+    found.retain(|_, (offset, _)| *offset >= 0);
     Ok(found)
 }
 
 /// Returns the standing in each partition that the group has committed an offset for, or that one of its members has.
 ///
 /// Topics that were deleted are left out.
-pub(super) async fn standings(
+pub(in crate::cli) async fn standings(
     client: &mut Client,
     name: &str,
     group: &Group,
@@ -144,7 +157,7 @@ async fn bounds(
 }
 
 /// Describes the members that must leave before the group's offsets can be set; `None` if there are none.
-pub(super) async fn active_members(client: &mut Client, group: &str) -> Result<Option<String>, Failure> {
+pub(in crate::cli) async fn active_members(client: &mut Client, group: &str) -> Result<Option<String>, Failure> {
     match described(client, group).await {
         Ok(found) => Ok(match found.members.len() {
             0 => None,
@@ -157,17 +170,28 @@ pub(super) async fn active_members(client: &mut Client, group: &str) -> Result<O
 }
 
 /// Commits offsets for a group that has no members.
-pub(super) async fn commit(
+pub(in crate::cli) async fn commit(
     client: &mut Client,
     group: &str,
     offsets: &BTreeMap<Partition, i64>,
 ) -> Result<(), Failure> {
+    let offsets = offsets.iter().map(|(partition, offset)| (partition.clone(), (*offset, String::new()))).collect();
+    commit_with_metadata(client, group, &offsets).await
+}
+
+/// As [`commit`], each offset with its metadata.
+pub(in crate::cli) async fn commit_with_metadata(
+    client: &mut Client,
+    group: &str,
+    offsets: &BTreeMap<Partition, (i64, String)>,
+) -> Result<(), Failure> {
     let coordinator = client.coordinator(group).await?;
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), offset) in offsets {
+    for ((topic, partition), (offset, metadata)) in offsets {
         topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
             partition_index: *partition,
             committed_offset: *offset,
+            committed_metadata: Some(metadata.as_str().into()),
             ..Default::default()
         });
     }
@@ -196,7 +220,7 @@ pub(super) async fn commit(
 }
 
 /// The error for a group that has members: only they can commit its offsets.
-pub(super) fn non_empty_group(group: &str, members: &str) -> ClientError {
+pub(in crate::cli) fn non_empty_group(group: &str, members: &str) -> ClientError {
     let what = format!("setting the offsets of group {group}");
     ClientError::Refused { what, code: ErrorCode::NON_EMPTY_GROUP, message: Some(format!("stop {members} first")) }
 }

@@ -45,7 +45,8 @@ pub struct Args {
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let before = committed(&mut client, &args.group).await?;
-    let after = wanted(&mut client, args, &before).await?;
+    let target = args.to.map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
+    let after = wanted(&mut client, &args.topics, target, &before).await?;
     if after.is_empty() {
         let message = format!("group {} has no offsets there; name the topics with --topics", args.group);
         return Err(Failure::Usage(message));
@@ -85,15 +86,24 @@ pub(super) async fn apply_or_show(
     }
 }
 
-/// The offsets at which the group is to go on.
-async fn wanted(
+/// Where a group is to go on.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum Target {
+    To(Position),
+    /// So many records from where it is.
+    Shift(i64),
+}
+
+/// The offsets at which the group is to go on: in the named topics, or in those that it has offsets of.
+pub(in crate::cli) async fn wanted(
     client: &mut Client,
-    args: &Args,
+    named: &[String],
+    target: Target,
     before: &BTreeMap<Partition, i64>,
 ) -> Result<BTreeMap<Partition, i64>, Failure> {
-    let mut topics: Vec<&str> = match args.topics.is_empty() {
+    let mut topics: Vec<&str> = match named.is_empty() {
         true => before.keys().map(|(topic, _)| topic.as_str()).collect(),
-        false => args.topics.iter().map(String::as_str).collect(),
+        false => named.iter().map(String::as_str).collect(),
     };
     topics.dedup();
     let mut after = BTreeMap::new();
@@ -101,19 +111,19 @@ async fn wanted(
         let topic = client.topic(name, false).await?;
         let is_known = |partition: &i32| before.contains_key(&(name.to_owned(), *partition));
         let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-        let of_group = !args.topics.is_empty() && args.shift.is_none();
+        let of_group = !named.is_empty() && matches!(target, Target::To(_));
         let partitions: Vec<i32> = partitions.into_iter().filter(|partition| of_group || is_known(partition)).collect();
         let start = Position::Start.resolve(client, &topic, &partitions).await?;
         let end = Position::End.resolve(client, &topic, &partitions).await?;
-        let to = match args.to {
-            Some(position) => position.resolve(client, &topic, &partitions).await?,
-            None => BTreeMap::new(),
+        let to = match target {
+            Target::To(position) => position.resolve(client, &topic, &partitions).await?,
+            Target::Shift(_) => BTreeMap::new(),
         };
         for partition in partitions {
             let key = (name.to_owned(), partition);
-            let offset = match args.shift {
-                Some(records) => before[&key].saturating_add(records),
-                None => to[&partition],
+            let offset = match target {
+                Target::Shift(records) => before[&key].saturating_add(records),
+                Target::To(_) => to[&partition],
             };
             // At an offset outside of the log, each consumer would go where its own `auto.offset.reset` says.
             after.insert(key, offset.clamp(start[&partition], end[&partition]));

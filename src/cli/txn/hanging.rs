@@ -18,28 +18,28 @@ const LISTED_AT_ONCE: usize = 2_000;
 
 /// Where to look: in all topics or in one, in all its partitions or in one.
 #[derive(Clone, Copy)]
-pub(super) struct Scope<'a> {
-    pub(super) topic: Option<&'a str>,
-    pub(super) partition: Option<i32>,
+pub(in crate::cli) struct Scope<'a> {
+    pub(in crate::cli) topic: Option<&'a str>,
+    pub(in crate::cli) partition: Option<i32>,
 }
 
 /// Where a transaction begins.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Start {
-    pub(super) topic: String,
-    pub(super) partition: i32,
+pub(in crate::cli) struct Start {
+    pub(in crate::cli) topic: String,
+    pub(in crate::cli) partition: i32,
     offset: i64,
 }
 
-pub(super) struct Hanging {
-    pub(super) start: Start,
-    pub(super) producer: ProducerState,
+pub(in crate::cli) struct Hanging {
+    pub(in crate::cli) start: Start,
+    pub(in crate::cli) producer: ProducerState,
     transactional_id: Option<String>,
-    reason: String,
+    pub(in crate::cli) reason: String,
 }
 
 impl Hanging {
-    pub(super) fn json(&self) -> Value {
+    pub(in crate::cli) fn json(&self) -> Value {
         let Self { start, producer, transactional_id, reason } = self;
         json!({"topic": start.topic, "partition": start.partition, "first_offset": start.offset,
                "producer_id": producer.producer_id, "producer_epoch": producer.producer_epoch,
@@ -47,7 +47,7 @@ impl Hanging {
     }
 }
 
-pub(super) fn print(all: &[Hanging]) -> Result<(), Failure> {
+pub(in crate::cli) fn print(all: &[Hanging]) -> Result<(), Failure> {
     let row = |Hanging { start, producer, reason, .. }: &Hanging| {
         let (partition, offset) = (start.partition.to_string(), start.offset.to_string());
         [start.topic.clone(), partition, offset, producer.producer_id.to_string(), reason.clone()]
@@ -57,7 +57,7 @@ pub(super) fn print(all: &[Hanging]) -> Result<(), Failure> {
 }
 
 /// Returns the hanging transactions, by topic, partition and offset.
-pub(super) async fn find(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>, ClientError> {
+pub(in crate::cli) async fn find(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>, ClientError> {
     if let Some(name) = scope.topic {
         // A topic or partition that the user has mistyped is not waited for.
         group_by_leader(&client.topic(name, false).await?, scope.partition.as_slice())?;

@@ -14,19 +14,19 @@ use crate::protocol::messages::{DescribeTransactionsRequest, ListTransactionsReq
 const DESCRIBED_AT_ONCE: usize = 200;
 
 /// A transactional id, as its coordinator describes it.
-pub(super) struct Known {
-    pub(super) coordinator: i32,
-    pub(super) told: TransactionState,
+pub(in crate::cli) struct Known {
+    pub(in crate::cli) coordinator: i32,
+    pub(in crate::cli) told: TransactionState,
 }
 
 impl Known {
     /// The id for a terminal: a client may have put any character into it.
-    pub(super) fn id(&self) -> String {
+    pub(in crate::cli) fn id(&self) -> String {
         self.told.transactional_id.escape_debug().to_string()
     }
 
     /// Whether the coordinator has yet to send markers for its transaction.
-    pub(super) fn is_open(&self) -> bool {
+    pub(in crate::cli) fn is_open(&self) -> bool {
         self.told.transaction_state.as_str() == "Ongoing" || self.told.transaction_state.starts_with("Prepare")
     }
 
@@ -36,15 +36,15 @@ impl Known {
         (self.is_open() && began >= 0).then(|| (now_ms() - began).max(0))
     }
 
-    pub(super) fn open_for(&self) -> String {
+    pub(in crate::cli) fn open_for(&self) -> String {
         self.open_for_ms().map_or("-".to_owned(), in_seconds)
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, i32)> {
+    pub(in crate::cli) fn partitions(&self) -> impl Iterator<Item = (&str, i32)> {
         self.told.topics.iter().flat_map(|it| it.partitions.iter().map(|partition| (it.topic.as_str(), *partition)))
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(in crate::cli) fn json(&self) -> Value {
         let partitions = self.partitions().map(|(topic, partition)| json!({"topic": topic, "partition": partition}));
         let told = &self.told;
         json!({"transactional_id": *told.transactional_id, "state": *told.transaction_state,
@@ -54,12 +54,12 @@ impl Known {
     }
 }
 
-pub(super) fn in_seconds(ms: i64) -> String {
+pub(in crate::cli) fn in_seconds(ms: i64) -> String {
     format!("{}.{}s", ms / 1000, ms % 1000 / 100)
 }
 
 /// Tries again after errors that may pass, until the client's timeout.
-pub(super) async fn with_retries<T>(
+pub(in crate::cli) async fn with_retries<T>(
     client: &mut Client,
     attempt: impl AsyncFn(&mut Client) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
@@ -73,7 +73,7 @@ pub(super) async fn with_retries<T>(
 }
 
 /// Makes an error of a code that is one.
-pub(super) fn check(code: ErrorCode, what: impl FnOnce() -> String) -> Result<(), ClientError> {
+pub(in crate::cli) fn check(code: ErrorCode, what: impl FnOnce() -> String) -> Result<(), ClientError> {
     if code.is_error() { Err(ClientError::Refused { what: what(), code, message: None }) } else { Ok(()) }
 }
 
@@ -81,7 +81,10 @@ pub(super) fn check(code: ErrorCode, what: impl FnOnce() -> String) -> Result<()
 ///
 /// Fails if a coordinator has moved meanwhile. Neither broker may have listed its ids, and their transactions would
 /// seem to hang.
-pub(super) async fn all(client: &mut Client, filter: &ListTransactionsRequest) -> Result<Vec<Known>, ClientError> {
+pub(in crate::cli) async fn all(
+    client: &mut Client,
+    filter: &ListTransactionsRequest,
+) -> Result<Vec<Known>, ClientError> {
     let before = leaderships(client).await?;
     let mut brokers: Vec<i32> = before.iter().map(|(broker, _)| *broker).collect();
     brokers.sort_unstable();

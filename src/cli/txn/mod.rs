@@ -2,8 +2,8 @@
 
 mod abort;
 mod describe;
-mod hanging;
-mod known;
+pub(super) mod hanging;
+pub(super) mod known;
 mod list;
 
 use clap::Subcommand;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::alter::{check_configs, refused};
-use super::compaction;
 use super::enforce::ENFORCE;
+use super::{compaction, report};
 use crate::ids::BrokerId;
 use crate::machine::access::Operation;
 use crate::machine::controller::configs::DRAIN;
@@ -73,6 +73,12 @@ fn result(call: &Call, resource: DescribeConfigsResource, described: Described) 
         configs.retain(|config| keys.contains(&config.name));
         if resource.resource_type == TOPIC && !error_code.is_error() && keys.contains(&Text::from(compaction::STATUS)) {
             configs.extend(compaction::describe(&call.context, &resource.resource_name));
+        }
+        // Only under its plain id: with leading zeros, one request could ask for thousands of reports.
+        let is_this_broker =
+            resource.resource_type == BROKER && *resource.resource_name == call.context.broker.0.to_string();
+        if is_this_broker && !error_code.is_error() {
+            configs.extend(report::describe(&call.context, &keys));
         }
     }
     DescribeConfigsResult {

@@ -59,6 +59,7 @@ mod on_disk;
 pub mod produce;
 mod produce_check;
 mod produce_transaction;
+mod report;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod sync_group;

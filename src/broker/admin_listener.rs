@@ -1,0 +1,96 @@
+//! Makes the broker's listener one of axum's, and bounds the connections of the admin port.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::FutureExt;
+use futures::future::Fuse;
+use tokio::io::{AsyncRead, AsyncWrite, Join, ReadBuf};
+use tokio::sync::oneshot;
+
+use crate::net::{Listener, Reader, Writer};
+
+/// Each takes one of the spare descriptors. A further caller ends the oldest, so that silent strangers neither keep
+/// probes out nor take the descriptors of log files.
+const CONNECTIONS_MAX: usize = 100;
+
+pub(super) struct AdminListener {
+    listener: Box<dyn Listener>,
+    /// What ends each open connection, oldest first.
+    open: VecDeque<oneshot::Sender<()>>,
+}
+
+impl AdminListener {
+    pub(super) fn new(listener: Box<dyn Listener>) -> Self {
+        Self { listener, open: VecDeque::new() }
+    }
+}
+
+impl axum::serve::Listener for AdminListener {
+    type Io = Endable;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Endable, SocketAddr) {
+        let connection = loop {
+            match self.listener.accept().await {
+                Ok(connection) => break connection,
+                Err(error) => {
+                    tracing::warn!(%error, "could not accept an admin connection");
+                    tokio::time::sleep(crate::server::ACCEPT_REST).await;
+                }
+            }
+        };
+        self.open.retain(|end| !end.is_closed());
+        if self.open.len() >= CONNECTIONS_MAX
+            && let Some(oldest) = self.open.pop_front()
+        {
+            let _ = oldest.send(());
+        }
+        let (end, ended) = oneshot::channel();
+        self.open.push_back(end);
+        let stream = Some(tokio::io::join(connection.reader, connection.writer));
+        (Endable { stream, ended: ended.fuse() }, connection.peer)
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.listener.local_addr())
+    }
+}
+
+/// A connection that the listener can end. If the listener goes, it stays: its request is still answered.
+pub(super) struct Endable {
+    stream: Option<Join<Reader, Writer>>,
+    ended: Fuse<oneshot::Receiver<()>>,
+}
+
+impl Endable {
+    fn stream(&mut self, task: &mut Context<'_>) -> io::Result<Pin<&mut Join<Reader, Writer>>> {
+        if self.ended.poll_unpin(task) == Poll::Ready(Ok(())) {
+            self.stream = None;
+        }
+        self.stream.as_mut().map(Pin::new).ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
+    }
+}
+
+impl AsyncRead for Endable {
+    fn poll_read(mut self: Pin<&mut Self>, task: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.stream(task)?.poll_read(task, into)
+    }
+}
+
+impl AsyncWrite for Endable {
+    fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.stream(task)?.poll_write(task, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream(task)?.poll_flush(task)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream(task)?.poll_shutdown(task)
+    }
+}

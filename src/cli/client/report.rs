@@ -1,0 +1,46 @@
+//! Asks a broker for what it remembers of its last hour.
+
+use serde::de::DeserializeOwned;
+
+use super::cluster::Client;
+use super::error::ClientError;
+use crate::metrics::report::{LAG_KEY, LagSample, REPORT_KEY, Report};
+use crate::protocol::messages::DescribeConfigsRequest;
+use crate::protocol::messages::describe_configs::DescribeConfigsResource;
+
+/// DescribeConfigs' number for brokers.
+const BROKER: i8 = 4;
+
+impl Client {
+    /// Returns a broker's report; `None` from an older broker, or from Kafka.
+    ///
+    /// # Errors
+    /// If the broker does not answer, or refuses: the client needs DescribeConfigs on the cluster.
+    pub async fn report(&mut self, broker: i32) -> Result<Option<Report>, ClientError> {
+        self.remembered(broker, REPORT_KEY).await
+    }
+
+    /// Returns a group's lag while that broker coordinated it.
+    ///
+    /// # Errors
+    /// As [`Client::report`].
+    pub async fn lag_history(&mut self, broker: i32, group: &str) -> Result<Vec<LagSample>, ClientError> {
+        Ok(self.remembered(broker, &format!("{LAG_KEY}{group}")).await?.unwrap_or_default())
+    }
+
+    async fn remembered<T: DeserializeOwned>(&mut self, broker: i32, key: &str) -> Result<Option<T>, ClientError> {
+        let resource = DescribeConfigsResource {
+            resource_type: BROKER,
+            resource_name: broker.to_string().into(),
+            configuration_keys: Some(vec![key.into()]),
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let mut json = String::new();
+        for result in self.ask_broker(broker, &request).await?.results {
+            let what = format!("asking broker {broker} about its last hour");
+            ClientError::check(&what, result.error_code, result.error_message.as_deref())?;
+            json.extend(result.configs.iter().filter(|it| *it.name == *key).filter_map(|it| it.value.as_deref()));
+        }
+        Ok(serde_json::from_str(&json).ok())
+    }
+}

@@ -1,0 +1,40 @@
+//! A figure over time, as SVG with its numbers in words beside it.
+
+use std::fmt::Write;
+
+use maud::{Markup, html};
+
+use super::show::span;
+use crate::metrics::report::KEPT_MS;
+
+const WIDTH: f64 = 600.0;
+const HEIGHT: f64 = 100.0;
+/// The time axis is no shorter, so that the first samples do not fill it.
+const SPAN_MIN_MS: i64 = 120_000;
+
+/// Draws points, oldest first: how many milliseconds ago, and the value.
+pub(super) fn chart(name: &str, points: &[(i64, f64)], show: fn(f64) -> String) -> Markup {
+    let (Some((oldest, _)), Some((_, latest))) = (points.first(), points.last()) else {
+        return html! { figure { figcaption { (name) } p.quiet { "No sample has been taken yet." } } };
+    };
+    let whole = ((oldest + 59_999) / 60_000 * 60_000).clamp(SPAN_MIN_MS, KEPT_MS);
+    let highest = points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
+    let x_of = |ago: i64| WIDTH * (1.0 - ago.clamp(0, whole) as f64 / whole as f64);
+    let mut line = String::new();
+    for (ago, value) in points {
+        let x = x_of(*ago);
+        let y = HEIGHT - 2.0 - (HEIGHT - 4.0) * if highest > 0.0 { value / highest } else { 0.0 };
+        let _ = write!(line, "{}{x:.1} {y:.1}h0", if line.is_empty() { "M" } else { "L" });
+    }
+    let words = format!("{name} over the last {}: {} at last, {} at most", span(whole), show(*latest), show(highest));
+    html! {
+        figure {
+            figcaption { (name) " " strong { (show(*latest)) } span.quiet { " highest " (show(highest)) } }
+            svg role="img" aria-label=(words) viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) preserveAspectRatio="none" {
+                path.below d=(format!("{line}V{HEIGHT}H{:.1}Z", x_of(*oldest))) {}
+                path d=(line) {}
+            }
+            div.axis { span { (span(whole)) " ago" } span { "now" } }
+        }
+    }
+}

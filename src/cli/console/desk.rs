@@ -1,0 +1,241 @@
+//! Takes each request: checks it, finds its session, runs its page with a client, and makes the response.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use tokio::time::{Instant, timeout};
+
+use super::frame;
+use super::guard::{self, Access};
+use super::routes::{self, Route};
+use super::sessions::{Session, Sessions, secret};
+use super::sign_in::{self, SignIn};
+use super::site::Site;
+use super::visit::{Answer, Outcome, Visit, link};
+use crate::admin::{SMALL_BODY_BYTES, announced_bytes};
+use crate::cli::client::ClientError;
+use crate::cli::connect::Failure;
+use crate::cli::exit::Exit;
+
+/// For how long a page waits for one broker, and a change.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// For how long a request may take in all, and its form to arrive.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+const FORM_TIMEOUT: Duration = Duration::from_secs(5);
+/// A record of 1 MiB fits, even if each of its bytes is escaped.
+const FORM_BYTES_MAX: usize = 4 << 20;
+const FIELDS_MAX: usize = 64;
+const NOTICES_MAX: usize = 64;
+
+/// A page loads nothing from anywhere else, runs no script but its own, and stands in no other page's frame.
+const HEADERS: [(&str, &str); 6] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+pub(super) struct Desk {
+    site: Rc<Site>,
+    sessions: Sessions,
+    /// The sessions of visitors who have not signed in. Strangers do not learn the token of this machine's browser.
+    local: Rc<Session>,
+    strangers: Rc<Session>,
+    sign_in: SignIn,
+    /// What the latest changes have done, by the ids in their URLs. A link cannot make a page say anything else.
+    notices: RefCell<VecDeque<(String, String)>>,
+}
+
+impl Desk {
+    pub(super) fn new(site: Site) -> Self {
+        let (sessions, sign_in) = (Sessions::default(), SignIn::default());
+        let (local, strangers) = (Session::new(None), Session::new(None));
+        Self { site: Rc::new(site), sessions, local, strangers, sign_in, notices: RefCell::default() }
+    }
+
+    pub(super) fn sweep(&self) {
+        self.sessions.sweep();
+        self.local.sweep();
+        self.strangers.sweep();
+    }
+
+    pub(super) async fn answer(&self, request: Request) -> Response {
+        let late = || (StatusCode::GATEWAY_TIMEOUT, "The brokers have not answered in time.\n").into_response();
+        let mut response = timeout(REQUEST_TIMEOUT, self.check(request)).await.unwrap_or_else(|_| late());
+        for (name, value) in HEADERS {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
+        response
+    }
+
+    async fn check(&self, request: Request) -> Response {
+        let (head, body) = request.into_parts();
+        let access = match guard::admit(&self.site, &head.headers) {
+            Ok(access) => access,
+            Err(why) => return (StatusCode::FORBIDDEN, why + "\n").into_response(),
+        };
+        let is_change = match head.method {
+            Method::GET | Method::HEAD => false,
+            Method::POST => true,
+            _ => return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, HEAD, POST")]).into_response(),
+        };
+        if let Some((kind, text)) = frame::asset(head.uri.path()).filter(|_| !is_change) {
+            return ([(header::CONTENT_TYPE, kind)], text).into_response();
+        }
+        let nameless = Rc::clone(if access == Access::Full { &self.local } else { &self.strangers });
+        let (session, access) = self.session(&head.headers).map_or((nameless, access), |it| (it, Access::Full));
+        let (site, path) = (Rc::clone(&self.site), head.uri.path().to_owned());
+        let has_tls =
+            site.has_tls || head.headers.get(header::ORIGIN).is_some_and(|it| it.as_bytes().starts_with(b"https:"));
+        let mut visit = Visit { site, session, access, has_tls, path, fields: Vec::new() };
+        if !is_change {
+            visit.fields = fields(head.uri.query().unwrap_or_default().as_bytes());
+            return self.route(&visit, false).await;
+        }
+        if !guard::is_own_origin(&self.site, &head.headers) {
+            return frame::problem(
+                &visit,
+                StatusCode::FORBIDDEN,
+                "Nothing was changed: the form comes from another site.",
+            );
+        }
+        let Some(form) = form(body, access).await else {
+            let why = "Nothing was changed: the form is too large, or has not arrived in time.";
+            return frame::problem(&visit, StatusCode::PAYLOAD_TOO_LARGE, why);
+        };
+        visit.fields = fields(&form);
+        if !visit.session.has_token(visit.field("token")) {
+            let why = "Nothing was changed: the page is from before a restart or a sign-in. Load it again.";
+            return frame::problem(&visit, StatusCode::FORBIDDEN, why);
+        }
+        self.route(&visit, true).await
+    }
+
+    fn session(&self, headers: &HeaderMap) -> Option<Rc<Session>> {
+        let name = sign_in::cookie_name(&self.site);
+        let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
+        let cookies = lines.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
+        cookies.filter(|(known, _)| *known == name).find_map(|(_, cookie)| self.sessions.find(cookie))
+    }
+
+    async fn route(&self, visit: &Visit, is_change: bool) -> Response {
+        match (visit.path.as_str(), is_change) {
+            ("/sign-in", false) => return sign_in::ask(visit, StatusCode::OK),
+            ("/sign-in", true) => return self.sign_in.attempt(visit, &self.sessions).await,
+            ("/sign-out", true) => return sign_in::leave(visit, &self.sessions),
+            _ => {}
+        }
+        let Some(route) = routes::find(&visit.path, is_change) else {
+            return frame::problem(visit, StatusCode::NOT_FOUND, "There is no such page.");
+        };
+        if visit.access < route.needs {
+            return match is_change {
+                true => frame::problem(visit, StatusCode::FORBIDDEN, "Nothing was changed: sign in first."),
+                false => sign_in::ask(visit, StatusCode::FORBIDDEN),
+            };
+        }
+        let outcome = if is_change { self.change(visit, route).await } else { self.look(visit, route).await };
+        match outcome {
+            Ok(answer) => self.respond(visit, answer),
+            Err(failure) => self.fail(visit, &failure),
+        }
+    }
+
+    /// Runs a page with the session's client, or with a new one.
+    async fn look(&self, visit: &Visit, route: &Route) -> Outcome {
+        let mut kept = visit.session.take_client();
+        if let Some((client, _)) = &mut kept {
+            let before = client.brokers().clone();
+            // Connections to a broker that has gone and come back are dead.
+            if client.metadata(Some(&[]), false).await.is_err() || *client.brokers() != before {
+                kept = None;
+            }
+        }
+        let (mut client, connected) = match kept {
+            Some(kept) => kept,
+            None => (self.site.connect(visit.session.login.as_ref(), LOOK_TIMEOUT).await?, Instant::now()),
+        };
+        client.set_reads_committed(false);
+        let answer = (route.run)(visit, &mut client).await?;
+        visit.session.keep_client(Some((client, connected)));
+        Ok(answer)
+    }
+
+    /// Runs a change with a new client: it is never tried twice, so its connections must be alive.
+    async fn change(&self, visit: &Visit, route: &Route) -> Outcome {
+        let mut client = self.site.connect(visit.session.login.as_ref(), CHANGE_TIMEOUT).await?;
+        (route.run)(visit, &mut client).await
+    }
+
+    fn respond(&self, visit: &Visit, answer: Answer) -> Response {
+        let mut notices = self.notices.borrow_mut();
+        match answer {
+            Answer::Page { title, body } => {
+                let notice =
+                    notices.iter().find(|(id, _)| id == visit.field("done")).map(|(_, notice)| notice.as_str());
+                frame::page(visit, StatusCode::OK, &title, notice, &body)
+            }
+            Answer::Done { notice, next } => {
+                let id = secret();
+                let next = if next.contains('?') { format!("{next}&done={id}") } else { link(&next, &[("done", &id)]) };
+                notices.push_front((id, notice));
+                notices.truncate(NOTICES_MAX);
+                Redirect::to(&next).into_response()
+            }
+            Answer::File { name, bytes } => {
+                let kind = (header::CONTENT_TYPE, "application/octet-stream".to_owned());
+                ([kind, (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))], bytes)
+                    .into_response()
+            }
+        }
+    }
+
+    fn fail(&self, visit: &Visit, failure: &Failure) -> Response {
+        if matches!(failure, Failure::Client(ClientError::Denied { .. })) && visit.session.login.is_some() {
+            // The password was changed, or the token has expired.
+            self.sessions.end(&visit.session);
+            return frame::problem(visit, StatusCode::FORBIDDEN, &format!("Sign in again: {failure}"));
+        }
+        let status = match failure.exit() {
+            _ if failure.lacks_right() => StatusCode::FORBIDDEN,
+            Exit::Usage => StatusCode::BAD_REQUEST,
+            Exit::NotFound => StatusCode::NOT_FOUND,
+            Exit::Unreachable => StatusCode::BAD_GATEWAY,
+            _ => StatusCode::CONFLICT,
+        };
+        let mut why = failure.to_string();
+        if failure.lacks_right() {
+            why = format!("{}. An administrator finds out why with `ottla acl why`.", why.trim_end_matches('.'));
+        }
+        frame::problem(visit, status, &why)
+    }
+}
+
+/// Returns `None` if the form is too large or late. A stranger can only sign in, and is never waited for.
+async fn form(body: Body, access: Access) -> Option<Bytes> {
+    let fits = match access {
+        Access::Full => announced_bytes(&body).is_none_or(|bytes| bytes <= FORM_BYTES_MAX),
+        Access::Look | Access::None => announced_bytes(&body).is_some_and(|bytes| bytes <= SMALL_BODY_BYTES),
+    };
+    if !fits {
+        return None;
+    }
+    timeout(FORM_TIMEOUT, axum::body::to_bytes(body, FORM_BYTES_MAX)).await.ok()?.ok()
+}
+
+fn fields(encoded: &[u8]) -> Vec<(String, String)> {
+    form_urlencoded::parse(encoded).into_owned().take(FIELDS_MAX).collect()
+}

@@ -1,0 +1,138 @@
+//! Decides whether a request is served, and how far a visitor gets who has not signed in.
+//!
+//! A foreign web page can make a browser send requests to this port. It cannot read the answers, unless it makes its
+//! own name point here: the check of `Host` stops that. So it cannot know the token that every change needs.
+
+use std::net::IpAddr;
+
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, header};
+
+use super::site::Site;
+
+/// Headers by which a proxy shows itself. Its visitors may be anywhere, though it connects from this machine.
+const OF_PROXIES: [&str; 6] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
+
+/// What the console lets a visitor try. The brokers' ACLs then decide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Access {
+    /// Only to sign in.
+    None,
+    /// To see names, states and numbers.
+    Look,
+    /// Also to see records, users and their rights, and to change things.
+    Full,
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or("?"))
+}
+
+/// The name in `host:port`, in lower case.
+fn name_in(authority: &str) -> Option<String> {
+    let parsed: Authority = authority.parse().ok().filter(|_| !authority.contains('@'))?;
+    Some(parsed.host().trim_matches(['[', ']']).to_ascii_lowercase())
+}
+
+/// Checks that the request is meant for this console, and returns the access without signing in.
+pub(super) fn admit(site: &Site, headers: &HeaderMap) -> Result<Access, String> {
+    let host = text(headers, header::HOST.as_str()).and_then(name_in).ok_or("The request names no host.")?;
+    let address = host.parse::<IpAddr>().ok();
+    let is_own = site.own_hosts.contains(&host) || site.named_hosts.contains(&host);
+    if address.is_none() && host != "localhost" && !is_own {
+        return Err(format!(
+            "This console is not served under the name {host}. If it is to be, add it to admin.hosts."
+        ));
+    }
+    // A link may lead here. Anything else that a foreign page asks for could tell it something by the time it takes.
+    if is_from_elsewhere(headers) && text(headers, "sec-fetch-dest") != Some("document") {
+        return Err("This console answers no other site's requests.".to_owned());
+    }
+    let is_direct = (host == "localhost" || address.is_some_and(|address| address.is_loopback()))
+        && !OF_PROXIES.iter().any(|name| headers.contains_key(*name));
+    Ok(match &site.open {
+        None => Access::None,
+        Some(_) if site.has_token => Access::None,
+        Some(_) if site.is_local && is_direct => Access::Full,
+        // A listener that only this machine reaches may have rights that a closed cluster gives to no stranger.
+        Some(open) if !open.is_public && site.knows_users => Access::None,
+        Some(_) => Access::Look,
+    })
+}
+
+fn is_from_elsewhere(headers: &HeaderMap) -> bool {
+    text(headers, "sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"))
+}
+
+/// Whether a form comes from one of this console's pages, as far as the browser says.
+pub(super) fn is_own_origin(site: &Site, headers: &HeaderMap) -> bool {
+    let is_own = |origin: &str| {
+        let Some((_, authority)) = origin.split_once("://") else { return false };
+        // A proxy may have put another name into `Host`.
+        text(headers, header::HOST.as_str()).is_some_and(|host| host.eq_ignore_ascii_case(authority))
+            || name_in(authority).is_some_and(|name| site.named_hosts.contains(&name))
+    };
+    !is_from_elsewhere(headers) && text(headers, header::ORIGIN.as_str()).is_none_or(is_own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::client::Shortcut;
+    use crate::cli::console::site::Entrance;
+
+    fn entrance(is_public: bool) -> Option<Entrance> {
+        Some(Entrance {
+            shortcut: Shortcut { advertised: String::new(), bound: String::new() },
+            has_tls: false,
+            is_public,
+        })
+    }
+
+    fn local() -> Site {
+        Site { is_local: true, open: entrance(false), named_hosts: vec!["kafka.example".to_owned()], ..Site::default() }
+    }
+
+    fn headers(all: &[(&'static str, &str)]) -> HeaderMap {
+        all.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
+    }
+
+    #[test]
+    fn only_this_machines_own_browser_gets_everything_without_signing_in() {
+        let access = |site: &Site, host: &str| admit(site, &headers(&[("host", host)]));
+        for host in ["localhost:9644", "LOCALHOST", "127.0.0.1:1", "[::1]:9644"] {
+            assert_eq!(access(&local(), host), Ok(Access::Full), "{host}");
+            assert_eq!(access(&Site { is_local: false, ..local() }, host), Ok(Access::Look), "{host}");
+            assert_eq!(access(&Site { has_token: true, ..local() }, host), Ok(Access::None), "{host}");
+            assert_eq!(access(&Site { open: None, ..local() }, host), Ok(Access::None), "{host}");
+        }
+        for host in ["kafka.example", "0.0.0.0:9644", "10.0.0.1"] {
+            assert_eq!(access(&local(), host), Ok(Access::Look), "{host}");
+        }
+        for host in ["other.example", "localhost.other.example", "127.0.0.1.other.example", "a@localhost", ""] {
+            assert!(access(&local(), host).is_err(), "{host}");
+        }
+        assert!(admit(&local(), &HeaderMap::new()).is_err());
+        assert_eq!(admit(&local(), &headers(&[("host", "localhost"), ("via", "1.1 proxy")])), Ok(Access::Look));
+    }
+
+    #[test]
+    fn a_closed_cluster_shows_strangers_nothing_through_a_listener_on_loopback() {
+        let (site, host) = (Site { is_local: false, knows_users: true, ..local() }, headers(&[("host", "10.0.0.1")]));
+        assert_eq!(admit(&site, &host), Ok(Access::None));
+        assert_eq!(admit(&Site { open: entrance(true), ..site }, &host), Ok(Access::Look));
+    }
+
+    #[test]
+    fn another_site_may_link_here_and_nothing_else() {
+        let from = |dest| headers(&[("host", "localhost"), ("sec-fetch-site", "same-site"), ("sec-fetch-dest", dest)]);
+        assert!(admit(&local(), &from("document")).is_ok() && admit(&local(), &from("image")).is_err());
+        assert!(!is_own_origin(&local(), &from("document")));
+        let is_own = |origin| is_own_origin(&local(), &headers(&[("host", "localhost:9644"), ("origin", origin)]));
+        assert!(is_own("http://localhost:9644") && is_own("https://kafka.example"));
+        for origin in ["null", "http://localhost:3000", "http://localhost", "http://other.example:9644", ""] {
+            assert!(!is_own(origin), "{origin}");
+        }
+    }
+}

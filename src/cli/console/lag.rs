@@ -1,0 +1,209 @@
+//! Groups, their offsets, and the ends of partitions: many at once, with one request to each broker.
+//!
+//! A broker that does not answer leaves a gap, which the page names. The rest is shown.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::cli::client::{Client, ClientError};
+use crate::cli::group::offsets::{Partition, PartitionProgress};
+use crate::metrics::report::Report;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::list_groups::ListedGroup;
+use crate::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use crate::protocol::messages::metadata::MetadataResponseTopic;
+use crate::protocol::messages::offset_fetch::OffsetFetchRequestGroup;
+use crate::protocol::messages::{ListGroupsRequest, ListOffsetsRequest, OffsetFetchRequest};
+use crate::protocol::wire::Request;
+
+const NO_HISTORY: &str = "rates, lag over time and slow requests need the right DescribeConfigs on the cluster.";
+const GROUPS_AT_ONCE: usize = 500;
+/// After so long, the offsets of further groups are left out.
+const OFFSETS_WITHIN: Duration = Duration::from_secs(1);
+/// ListOffsets' numbers for the start and the end of a log.
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+/// A group, and the broker that coordinates it.
+pub(super) type Listed = (i32, ListedGroup);
+/// Committed offsets by group.
+pub(super) type Offsets = BTreeMap<String, BTreeMap<Partition, i64>>;
+
+/// Where partitions start and end.
+#[derive(Default)]
+pub(super) struct Bounds(BTreeMap<Partition, (i64, i64)>);
+
+impl Bounds {
+    pub(super) fn of(&self, topic: &str, partition: i32) -> Option<(i64, i64)> {
+        self.0.get(&(topic.to_owned(), partition)).copied()
+    }
+
+    /// The offsets between start and end, over all partitions; `None` if one is unknown.
+    pub(super) fn records(&self, topic: &MetadataResponseTopic) -> Option<i64> {
+        let of = |partition| self.of(name_of(topic), partition).map(|(start, end)| end - start);
+        topic.partitions.iter().map(|it| of(it.partition_index)).sum()
+    }
+
+    /// The lag of these offsets; `None` if that of one is unknown.
+    pub(super) fn lag<'a>(&self, offsets: impl IntoIterator<Item = (&'a Partition, &'a i64)>) -> Option<i64> {
+        let lag = |(partition, committed): (&Partition, &i64)| {
+            let (start, end) = *self.0.get(partition)?;
+            PartitionProgress { committed: Some(*committed), start, end }.lag()
+        };
+        offsets.into_iter().map(lag).sum()
+    }
+}
+
+pub(super) fn name_of(topic: &MetadataResponseTopic) -> &str {
+    topic.name.as_deref().unwrap_or_default()
+}
+
+/// Asks brokers for a page.
+pub(super) struct Survey<'a> {
+    pub(super) client: &'a mut Client,
+    pub(super) gaps: Vec<String>,
+    /// Brokers that have not answered. They are not waited for again.
+    silent: BTreeSet<i32>,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) fn new(client: &'a mut Client) -> Self {
+        Self { client, gaps: Vec::new(), silent: BTreeSet::new() }
+    }
+
+    pub(super) fn brokers(&self) -> Vec<i32> {
+        self.client.brokers().keys().copied().filter(|broker| !self.silent.contains(broker)).collect()
+    }
+
+    /// Returns what a broker has told, or notes why it has not.
+    pub(super) fn note<T>(&mut self, broker: i32, told: Result<T, ClientError>) -> Option<T> {
+        let error = match told {
+            Ok(told) => return Some(told),
+            Err(error) => error,
+        };
+        if error.code().is_none() {
+            self.silent.insert(broker);
+        }
+        let gap = match error.code() {
+            Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => NO_HISTORY.to_owned(),
+            _ => error.to_string(),
+        };
+        if !self.gaps.contains(&gap) {
+            self.gaps.push(gap);
+        }
+        None
+    }
+
+    pub(super) async fn ask<R: Request>(&mut self, mut requests: Vec<(i32, R)>) -> Vec<(i32, R::Response)> {
+        requests.retain(|(broker, _)| self.client.brokers().contains_key(broker) && !self.silent.contains(broker));
+        let answers = self.client.ask_each(requests, self.client.timeout()).await;
+        answers.into_iter().filter_map(|(broker, told)| Some((broker, self.note(broker, told)?))).collect()
+    }
+
+    /// Returns the reports of the brokers that have one.
+    pub(super) async fn reports(&mut self) -> BTreeMap<i32, Report> {
+        let mut reports = BTreeMap::new();
+        for broker in self.brokers() {
+            let told = self.client.report(broker).await;
+            reports.extend(self.note(broker, told).flatten().map(|report| (broker, report)));
+        }
+        reports
+    }
+
+    /// Returns all groups, by name.
+    pub(super) async fn groups(&mut self) -> Vec<Listed> {
+        let requests = self.brokers().into_iter().map(|broker| (broker, ListGroupsRequest::default())).collect();
+        let mut groups = Vec::new();
+        for (broker, listed) in self.ask(requests).await {
+            self.note(
+                broker,
+                ClientError::check(&format!("listing the groups of broker {broker}"), listed.error_code, None),
+            );
+            groups.extend(listed.groups.into_iter().map(|group| (broker, group)));
+        }
+        groups.sort_by(|a, b| a.1.group_id.cmp(&b.1.group_id));
+        groups.dedup_by(|a, b| a.1.group_id == b.1.group_id);
+        groups
+    }
+
+    /// Returns the offsets of those groups that have any in the wanted topics, and that the visitor may describe.
+    pub(super) async fn offsets(&mut self, groups: &[Listed], is_wanted: &dyn Fn(&str) -> bool) -> Offsets {
+        let (mut offsets, began) = (Offsets::new(), Instant::now());
+        for some in groups.chunks(GROUPS_AT_ONCE) {
+            if began.elapsed() > OFFSETS_WITHIN {
+                self.gaps.push("there are too many offsets to look at those of all groups".to_owned());
+                break;
+            }
+            let mut requests: BTreeMap<i32, OffsetFetchRequest> = BTreeMap::new();
+            for (broker, group) in some {
+                let all =
+                    OffsetFetchRequestGroup { group_id: group.group_id.clone(), topics: None, ..Default::default() };
+                requests.entry(*broker).or_default().groups.push(all);
+            }
+            for (broker, response) in self.ask(requests.into_iter().collect()).await {
+                for group in response.groups {
+                    if group.error_code.is_error() {
+                        self.note(
+                            broker,
+                            ClientError::check(&format!("group {}", group.group_id), group.error_code, None),
+                        );
+                    }
+                    for topic in group.topics.iter().filter(|topic| is_wanted(&topic.name)) {
+                        for it in topic.partitions.iter().filter(|it| it.committed_offset >= 0) {
+                            let partition = (topic.name.to_string(), it.partition_index);
+                            offsets
+                                .entry(group.group_id.to_string())
+                                .or_default()
+                                .insert(partition, it.committed_offset);
+                        }
+                    }
+                }
+            }
+        }
+        offsets
+    }
+
+    /// Returns the bounds of the partitions of topics that are known by name only.
+    pub(super) async fn bounds_by_name(&mut self, names: BTreeSet<&str>) -> Result<Bounds, ClientError> {
+        let topics = self.client.metadata(Some(&Vec::from_iter(names)), false).await?.topics;
+        Ok(self.bounds(&topics).await)
+    }
+
+    pub(super) async fn bounds(&mut self, topics: &[MetadataResponseTopic]) -> Bounds {
+        let (starts, ends) = (self.positions(topics, EARLIEST).await, self.positions(topics, LATEST).await);
+        let both = |(partition, start): (Partition, i64)| ends.get(&partition).map(|end| (partition, (start, *end)));
+        Bounds(starts.into_iter().filter_map(both).collect())
+    }
+
+    async fn positions(&mut self, topics: &[MetadataResponseTopic], timestamp: i64) -> BTreeMap<Partition, i64> {
+        let mut requests: BTreeMap<i32, ListOffsetsRequest> = BTreeMap::new();
+        for topic in topics {
+            for it in &topic.partitions {
+                let new = || ListOffsetsRequest { replica_id: -1, ..Default::default() };
+                let asked = &mut requests.entry(it.leader_id).or_insert_with(new).topics;
+                if asked.last().is_none_or(|last| *last.name != *name_of(topic)) {
+                    asked.push(ListOffsetsTopic { name: name_of(topic).into(), partitions: Vec::new() });
+                }
+                let wanted =
+                    ListOffsetsPartition { partition_index: it.partition_index, current_leader_epoch: -1, timestamp };
+                asked.last_mut().expect("it was pushed above").partitions.push(wanted);
+            }
+        }
+        let mut found = BTreeMap::new();
+        for topic in self.ask(requests.into_iter().collect()).await.into_iter().flat_map(|(_, told)| told.topics) {
+            let known = topic.partitions.iter().filter(|it| !it.error_code.is_error());
+            found.extend(known.map(|it| ((topic.name.to_string(), it.partition_index), it.offset)));
+        }
+        found
+    }
+}
+
+/// The offsets of one topic among those of a group.
+pub(super) fn in_topic<'a>(
+    offsets: &'a BTreeMap<Partition, i64>,
+    topic: &str,
+) -> std::collections::btree_map::Range<'a, Partition, i64> {
+    offsets.range((topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX))
+}

@@ -1,0 +1,135 @@
+//! Who may do what.
+
+use maud::{Markup, html};
+
+use crate::cli::acl::rules::{self, creation, exact_filter};
+use crate::cli::client::{Client, ClientError};
+use crate::cli::cluster::BROKER_RESOURCE;
+use crate::cli::connect::Failure;
+use crate::cli::console::show::{choice, input, table, tick};
+use crate::cli::console::visit::{Outcome, Visit, done, page};
+use crate::cli::value;
+use crate::machine::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::describe_configs::DescribeConfigsResource;
+use crate::protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeConfigsRequest};
+use crate::server::handlers::enforce::ENFORCE;
+
+const RESOURCES: [ResourceType; 4] =
+    [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId, ResourceType::Cluster];
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let (mut all, is_found) = match rules::fetch(client).await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {
+            let how = html! { code { "ottla cluster certs --dir certs" } " prints the lines that close it." };
+            return page("Rights", html! { p { "This cluster has no ACLs: every client may do everything. " (how) } });
+        }
+        all => (all?, visit.finder()),
+    };
+    all.retain(|acl| is_found(&acl.principal) || is_found(&acl.name));
+    let (shown, pager) = visit.part_of(&all);
+    let operations: Vec<&str> = Operation::ALL.iter().map(|it| it.name()).collect();
+    let controls = html! {
+        (input("User, or * for all", "principal", "", ""))
+        (choice("Permission", "permission", &[Permission::Allow.name(), Permission::Deny.name()], ""))
+        (choice("Operation", "operation", &operations, Operation::Read.name()))
+        (choice("On", "resource", &RESOURCES.map(ResourceType::name), ""))
+        (input("Its name, or * for all", "name", "", ""))
+        (tick("Names that begin so", "prefix", false))
+        (input("From addresses", "host", rules::ALL, ""))
+        button { "Add" }
+    };
+    let columns = ["User", "Permission", "Operation", "On", "Name", "From", "Action"];
+    let body = html! {
+        @if is_enforced(client).await? == Some(false) {
+            p.warning { "These rights do not count: every client may do everything. " code { "ottla acl enforce" } " makes them count." }
+        }
+        p { "A client may do what some ACL allows and none denies. " code { "ottla acl why" } " explains a single case." }
+        (visit.find_form("User or name contains", &html! {}))
+        (visit.folded_form("Add an ACL", "/acls/add", &[], &controls))
+        (table("ACLs", &columns, &html! { @for acl in shown { (row(visit, acl)) } }, "No ACL is there to be shown."))
+        (pager)
+    };
+    page("Rights", body)
+}
+
+/// Returns `None` if the visitor may not know.
+async fn is_enforced(client: &mut Client) -> Result<Option<bool>, ClientError> {
+    let keys = Some(vec![ENFORCE.into()]);
+    let resources = vec![DescribeConfigsResource {
+        resource_type: BROKER_RESOURCE,
+        resource_name: "".into(),
+        configuration_keys: keys,
+    }];
+    let told = client.ask(&DescribeConfigsRequest { resources, ..Default::default() }).await?.results.pop();
+    Ok(told.filter(|told| !told.error_code.is_error()).map(|told| !told.configs.is_empty()))
+}
+
+fn row(visit: &Visit, acl: &Acl) -> Markup {
+    let is_prefix = acl.pattern == Pattern::Prefixed;
+    let hidden = [
+        ("principal", acl.principal.as_str()),
+        ("permission", acl.permission.name()),
+        ("operation", acl.operation.name()),
+        ("resource", acl.resource_type.name()),
+        ("name", &acl.name),
+        ("host", &acl.host),
+        (if is_prefix { "prefix" } else { "literal" }, "on"),
+    ];
+    html! {
+        tr {
+            @for (_, text) in &hidden[..4] { td { bdi { (text) } } }
+            td { @if is_prefix { span.tag { "begins with" } " " } bdi { (acl.name) } }
+            td { (acl.host) }
+            td { (visit.form("/acls/delete", &hidden, &html! { button { "Delete" } })) }
+        }
+    }
+}
+
+/// Returns the ACL of a form, with its names exactly as they were sent.
+fn acl(visit: &Visit) -> Result<Acl, Failure> {
+    let resource_type =
+        visit.read("resource", |text| value::find_word(ResourceType::ALL.iter().map(|it| (it.name(), *it)), text))?;
+    Ok(Acl {
+        resource_type,
+        name: visit.field("name").to_owned(),
+        pattern: rules::pattern(resource_type, visit.has("prefix")),
+        principal: visit.field("principal").to_owned(),
+        host: visit.field("host").to_owned(),
+        operation: visit.read("operation", rules::operation)?,
+        permission: visit
+            .read("permission", |text| value::find_word(Permission::ALL.iter().map(|it| (it.name(), *it)), text))?,
+    })
+}
+
+pub(in crate::cli::console) async fn add(visit: &Visit, client: &mut Client) -> Outcome {
+    let typed = acl(visit)?;
+    let name = visit.read("name", |name| match name {
+        _ if typed.resource_type == ResourceType::Cluster => Ok(CLUSTER_NAME.to_owned()),
+        _ if name.ends_with(rules::ALL) && (name != rules::ALL || typed.pattern == Pattern::Prefixed) => {
+            Err("* stands only alone: for names that begin alike, write their beginning and tick the box".to_owned())
+        }
+        _ => value::group(name),
+    })?;
+    let acl = Acl {
+        name,
+        principal: visit.read("principal", rules::principal)?,
+        host: visit.read("host", rules::host)?,
+        ..typed
+    };
+    for it in client.ask(&CreateAclsRequest { creations: vec![creation(&acl)] }).await?.results {
+        ClientError::check("adding the ACL", it.error_code, it.error_message.as_deref())?;
+    }
+    done(format!("Added: {acl}"), "/acls".to_owned())
+}
+
+pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
+    let acl = acl(visit)?;
+    for result in client.ask(&DeleteAclsRequest { filters: vec![exact_filter(&acl)] }).await?.filter_results {
+        ClientError::check("deleting the ACL", result.error_code, result.error_message.as_deref())?;
+        let deleted =
+            result.matching_acls.first().ok_or_else(|| Failure::NotFound("This ACL is not there.".to_owned()))?;
+        ClientError::check("deleting the ACL", deleted.error_code, deleted.error_message.as_deref())?;
+    }
+    done(format!("Deleted: {acl}"), "/acls".to_owned())
+}

@@ -1,0 +1,120 @@
+//! The configs of a topic or a broker: each with its meaning, and where its value comes from.
+
+use maud::{Markup, html};
+
+use super::tabs::tabs;
+use crate::cli::client::{Client, ClientError, TOPIC_RESOURCE};
+use crate::cli::cluster::BROKER_RESOURCE;
+use crate::cli::console::show::{bytes, choice, input, span, table};
+use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::value;
+use crate::config::lenient;
+use crate::machine::topic_config::Source;
+use crate::protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult as Entry};
+use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use crate::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest};
+
+/// Operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+const SOURCES: [(Source, &str); 5] = [
+    (Source::Topic, "this topic"),
+    (Source::DynamicBroker, "a change to the broker"),
+    (Source::DynamicDefaultBroker, "a change to all brokers"),
+    (Source::StaticBroker, "the broker's configuration"),
+    (Source::Default, "the default"),
+];
+
+fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
+    let resource = DescribeConfigsResource { resource_type, resource_name: name.into(), configuration_keys: None };
+    DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, include_documentation: true }
+}
+
+/// Returns the entries, those that someone has set first.
+fn entries(response: DescribeConfigsResponse, what: &str) -> Result<Vec<Entry>, ClientError> {
+    let mut all = Vec::new();
+    for result in response.results {
+        ClientError::check(&format!("the configs of {what}"), result.error_code, result.error_message.as_deref())?;
+        all.extend(result.configs);
+    }
+    all.sort_by(|a, b| (a.config_source, &a.name).cmp(&(b.config_source, &b.name)));
+    Ok(all)
+}
+
+pub(in crate::cli::console) async fn of_topic(visit: &Visit, client: &mut Client) -> Outcome {
+    let name = visit.read("topic", value::topic)?;
+    let all = entries(client.ask(&request(TOPIC_RESOURCE, &name)).await?, &format!("topic {name}"))?;
+    let mut names: Vec<&str> = all.iter().map(|entry| entry.name.as_str()).collect();
+    names.sort_unstable();
+    let controls = html! {
+        (choice("Config", "config", &names, "retention.ms")) (input("Value", "value", "", ""))
+        button { "Set" } button name="unset" { "Take the topic's value away" }
+    };
+    let body =
+        html! { (tabs(visit, &name)) (visit.form("/topic/configs", &[("topic", &name)], &controls)) (listed(&all)) };
+    page(format!("Topic {name}"), body)
+}
+
+pub(in crate::cli::console) async fn of_broker(visit: &Visit, client: &mut Client) -> Outcome {
+    let broker: i32 = visit.required_number("broker")?;
+    let response = client.ask_broker(broker, &request(BROKER_RESOURCE, &broker.to_string())).await?;
+    let all = entries(response, &format!("broker {broker}"))?;
+    page(
+        format!("Broker {broker}"),
+        html! { p { "Its configs, under the names that Kafka's tools know." } (listed(&all)) },
+    )
+}
+
+fn listed(all: &[Entry]) -> Markup {
+    let source =
+        |code: i8| SOURCES.iter().find(|(source, _)| source.code() == code).map_or("elsewhere", |(_, words)| words);
+    let rows = html! {
+        @for entry in all {
+            @let (name, value) = (entry.name.as_str(), entry.value.as_deref());
+            tr {
+                td { @if entry.config_source == Source::Default.code() { code { (name) } } @else { strong { code { (name) } } } }
+                td { @if let Some(value) = value { div.data { (value) } span.quiet { (in_words(name, value)) } } @else { span.tag { "not set" } } }
+                td {
+                    (source(entry.config_source))
+                    @if let Some(below) = entry.synonyms.get(1) {
+                        div.quiet { "else " (below.value.as_deref().unwrap_or_default()) ", from " (source(below.source)) }
+                    }
+                }
+                td.wide {
+                    @for (at, part) in entry.documentation.as_deref().unwrap_or_default().split('`').enumerate() {
+                        @if at % 2 == 1 { code { (part) } } @else { (part) }
+                    }
+                }
+            }
+        }
+    };
+    table("Configs", &["Config", "Value", "Comes from", "Meaning"], &rows, "There are none.")
+}
+
+/// A long number of milliseconds or bytes in a fitting unit.
+fn in_words(name: &str, value: &str) -> String {
+    match value.parse::<i64>() {
+        Ok(i64::MAX) => "no limit".to_owned(),
+        Ok(ms @ 1000..) if name.ends_with(".ms") => span(ms),
+        Ok(size @ 1000..) if name.ends_with(".bytes") => bytes(size as f64),
+        _ => String::new(),
+    }
+}
+
+pub(in crate::cli::console) async fn alter(visit: &Visit, client: &mut Client) -> Outcome {
+    let (topic, name) = (visit.read("topic", value::topic)?, visit.read("config", value::name)?);
+    let value = (!visit.has("unset")).then(|| lenient::unquoted(visit.field("value").trim()));
+    let config_operation = if value.is_some() { SET } else { DELETE };
+    let configs = vec![AlterableConfig { name: name.as_str().into(), config_operation, value: value.map(Into::into) }];
+    let resource =
+        AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name: topic.as_str().into(), configs };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    // This broker, which shows the next page: it has the change when it answers.
+    for it in client.ask(&request).await?.responses {
+        ClientError::check(&format!("setting {name} of topic {topic}"), it.error_code, it.error_message.as_deref())?;
+    }
+    let notice =
+        value.map_or_else(|| format!("The topic no longer sets {name}."), |value| format!("{name} is {value} now."));
+    done(notice, link("/topic/configs", &[("topic", &topic)]))
+}

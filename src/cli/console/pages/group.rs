@@ -1,0 +1,118 @@
+//! One group: its lag over time, its members and its offsets.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+
+use crate::cli::client::{Client, ClientError};
+use crate::cli::connect::Failure;
+use crate::cli::console::chart::chart;
+use crate::cli::console::lag::Survey;
+use crate::cli::console::show::{self, count, count_if_known, counted, input, list, table, topic_link};
+use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::group::description::{Assignment, Member, described};
+use crate::cli::group::offsets::committed;
+use crate::cli::produce::now_ms;
+use crate::machine::controller::names::OFFSETS_TOPIC;
+use crate::metrics::report::LagSample;
+use crate::protocol::messages::DeleteGroupsRequest;
+
+const MEMBERS_MAX: usize = 100;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let name = visit.field("group");
+    check_creates_nothing(client, name).await?;
+    let (group, offsets) = (described(client, name).await?, committed(client, name).await?);
+    let mut survey = Survey::new(client);
+    let bounds = survey.bounds_by_name(offsets.keys().map(|(topic, _)| topic.as_str()).collect()).await?;
+    let (lag, samples) = (bounds.lag(&offsets), history(&mut survey, name).await);
+    // The coordinator's broker counts only partitions of which it has a replica.
+    let whole = samples.iter().filter(|sample| usize::try_from(sample.partitions).is_ok_and(|it| it >= offsets.len()));
+    let mut points: Vec<_> = whole.map(|sample| ((now_ms() - sample.time_ms).max(0), sample.lag as f64)).collect();
+    let is_partial = points.is_empty() && !samples.is_empty();
+    points.extend(lag.map(|lag| (0, lag as f64)));
+    let all: Vec<_> = offsets.iter().collect();
+    let (shown, pager) = visit.part_of(&all);
+    let rows = html! {
+        @for (key @ (topic, partition), offset) in shown {
+            tr {
+                td { (topic_link(topic)) } td.n { (partition) }
+                td.n { a href=(link("/messages", &[("topic", topic), ("partition", &partition.to_string()), ("from", &offset.to_string())])) title="What it reads next" { (count(offset)) } }
+                td.n { (count_if_known(bounds.of(topic, *partition).map(|(_, end)| end))) }
+                td.n { (count_if_known(bounds.lag([(*key, *offset)]))) }
+            }
+        }
+    };
+    let delete = html! { (input("Type its name: its offsets go", "confirm", "", "")) button { "Delete" } };
+    let body = html! {
+        p { a href=(link("/group/reset", &[("group", name)])) { "Reset its offsets" } }
+        div #group data-live {
+            (show::gaps(&survey.gaps))
+            p {
+                (group.state) ", with " (counted(group.members.len(), "member")) ". Protocol: " (group.kind.name())
+                @if let Some(assignor) = group.assignor() { ", " bdi { (assignor) } } ". Coordinator: broker " (group.coordinator) "."
+            }
+            (chart("Lag", &points, |lag| count(lag.round()) + " records"))
+            @if is_partial { p.quiet { "Earlier samples are left out: they count only some of these partitions." } }
+            h2 { "Offsets" }
+            (table("Offsets", &["Topic", "#Partition", "#Committed", "#End", "#Lag"], &rows, "It has committed none."))
+            (pager)
+            h2 { "Members" }
+            (members(&group.members))
+        }
+        (visit.folded_form("Delete this group", "/group/delete", &[("group", name)], &delete))
+    };
+    page(format!("Group {name}"), body)
+}
+
+/// A broker that is asked for the first group's coordinator creates the coordinators' topic. No page may cause that.
+pub(super) async fn check_creates_nothing(client: &mut Client, group: &str) -> Result<(), Failure> {
+    let topics = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
+    // A visitor may lack the right to that topic. Any group shows that it is there.
+    let is_there = topics.iter().any(|topic| !topic.error_code.is_error());
+    let mut survey = Survey::new(client);
+    let may_be_there = is_there || !survey.groups().await.is_empty() || !survey.gaps.is_empty();
+    if may_be_there { Ok(()) } else { Err(Failure::NoGroup(group.to_owned())) }
+}
+
+/// Returns the samples of all brokers, oldest first: the coordinator may have moved.
+async fn history(survey: &mut Survey<'_>, group: &str) -> Vec<LagSample> {
+    let mut samples = BTreeMap::new();
+    for broker in survey.brokers() {
+        let told = survey.client.lag_history(broker, group).await;
+        samples.extend(survey.note(broker, told).into_iter().flatten().map(|sample| (sample.time_ms, sample)));
+    }
+    samples.into_values().collect()
+}
+
+fn members(all: &[Member]) -> Markup {
+    let rows = html! {
+        @for member in all.iter().take(MEMBERS_MAX) {
+            tr {
+                td { bdi { (member.instance.as_ref().unwrap_or(&member.id)) } } td { bdi { (member.client) } } td { (member.host.trim_start_matches('/')) }
+                td {
+                    @match &member.share {
+                        Assignment::Partitions(share) => @for (topic, partitions) in share { div { (topic_link(topic)) ": " (list(partitions)) } },
+                        Assignment::Other(bytes) => { (counted(*bytes, "byte")) }
+                    }
+                }
+            }
+        }
+    };
+    html! {
+        (table("Members", &["Member", "Client", "Host", "Partitions"], &rows, "It has none."))
+        @if all.len() > MEMBERS_MAX { p.quiet { "And " (count(all.len() - MEMBERS_MAX)) " more: " code { "ottla group members" } " shows all." } }
+    }
+}
+
+pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
+    let name = visit.field("group");
+    if visit.field("confirm").trim() != name.trim() {
+        return Err(Failure::Usage(format!("Nothing was deleted: type {name} to confirm.")));
+    }
+    let coordinator = client.coordinator(name).await?;
+    for it in client.ask_broker(coordinator, &DeleteGroupsRequest { groups_names: vec![name.into()] }).await?.results {
+        ClientError::check(&format!("deleting group {name}"), it.error_code, it.error_message.as_deref())?;
+    }
+    done(format!("Group {name} is deleted."), "/groups".to_owned())
+}

@@ -1,0 +1,49 @@
+//! All groups, each with its lag.
+
+use std::collections::BTreeSet;
+
+use maud::html;
+
+use crate::cli::client::Client;
+use crate::cli::console::lag::Survey;
+use crate::cli::console::show::{self, count, count_if_known, group_link, table, topic_link};
+use crate::cli::console::visit::{Outcome, Visit, page};
+
+const TOPICS_NAMED_MAX: usize = 3;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let (mut survey, is_found) = (Survey::new(client), visit.finder());
+    let mut all = survey.groups().await;
+    all.retain(|(_, group)| is_found(&group.group_id));
+    let (groups, pager) = visit.part_of(&all);
+    let offsets = survey.offsets(groups, &|_| true).await;
+    let topics = offsets.values().flat_map(|offsets| offsets.keys()).map(|(topic, _)| topic.as_str());
+    let bounds = survey.bounds_by_name(topics.collect()).await?;
+    let rows = html! {
+        @for (coordinator, group) in groups {
+            @let offsets = offsets.get(group.group_id.as_str());
+            @let topics: BTreeSet<&str> = offsets.into_iter().flatten().map(|((topic, _), _)| topic.as_str()).collect();
+            tr {
+                td { (group_link(&group.group_id)) }
+                td.n { @if let Some(offsets) = offsets { (count_if_known(bounds.lag(offsets))) } }
+                td { (group.group_state.as_str()) }
+                td { (group.group_type.as_str()) }
+                td.n { (coordinator) }
+                td {
+                    @for topic in topics.iter().take(TOPICS_NAMED_MAX) { div { (topic_link(topic)) } }
+                    @if topics.len() > TOPICS_NAMED_MAX { div.quiet { "and " (count(topics.len() - TOPICS_NAMED_MAX)) " more" } }
+                }
+            }
+        }
+    };
+    let columns = ["Group", "#Lag", "State", "Protocol", "#Coordinator", "Topics"];
+    let body = html! {
+        (visit.find_form("Name contains", &html! {}))
+        div #groups data-live {
+            (show::gaps(&survey.gaps))
+            (table("Groups", &columns, &rows, "No group is there to be shown. A consumer with a group.id makes one."))
+            (pager)
+        }
+    };
+    page("Groups", body)
+}

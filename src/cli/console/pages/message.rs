@@ -1,0 +1,75 @@
+//! One record, whole.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+
+use super::tabs::{named, tabs};
+use crate::cli::client::Client;
+use crate::cli::connect::Failure;
+use crate::cli::console::scan::{Filter, Message, Scan, Wanted};
+use crate::cli::console::show::time;
+use crate::cli::console::stored::{self, VIEWS};
+use crate::cli::console::visit::{Answer, Outcome, Visit, link, page};
+use crate::protocol::error_code::ErrorCode;
+
+/// Of its key and of its value. The download has all of the value.
+const SHOWN_BYTES_MAX: usize = 256 << 10;
+
+async fn find(visit: &Visit, client: &mut Client, bytes_max: usize) -> Result<(String, Message), Failure> {
+    let (name, topic) = named(visit, client).await?;
+    let (partition, offset): (i32, i64) = (visit.required_number("partition")?, visit.required_number("offset")?);
+    let wanted = Wanted {
+        filter: Filter::default(),
+        keeps_last: false,
+        bytes_max,
+        budget: (Duration::from_secs(2), usize::MAX),
+    };
+    let scan = Scan::new(wanted, [(partition, offset.max(0)..offset.saturating_add(1).max(0))].into());
+    let gone = || Failure::NotFound(format!("Partition {partition} of topic {name} has no record at offset {offset}."));
+    let message = match scan.run(client, &topic).await {
+        Err(Failure::Client(error)) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => return Err(gone()),
+        scan => scan?.messages.pop().ok_or_else(gone)?,
+    };
+    Ok((name, message))
+}
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let (name, it) = find(visit, client, SHOWN_BYTES_MAX).await?;
+    let view = VIEWS.into_iter().find(|view| *view == visit.field("view")).unwrap_or("json");
+    let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
+    let body = html! {
+        (tabs(visit, &name))
+        p { "Partition " (partition) ", offset " (offset) ", " (time(it.timestamp)) " UTC" }
+        nav aria-label="Show as" {
+            @for other in &VIEWS[1..] { a href=(visit.with(&[("view", other)])) aria-current=[(*other == view).then_some("true")] { (other) } }
+        }
+        h2 { "Key" }
+        (stored::show(it.key.as_ref(), view))
+        h2 { "Value" }
+        (stored::show(it.value.as_ref(), view))
+        @if it.value.is_some() {
+            p { a href=(link("/message/value", &[("topic", &name), ("partition", &partition), ("offset", &offset)])) { "Download the value" } }
+        }
+        h2 { "Headers" }
+        @if it.headers.is_empty() { p.quiet { "It has none." } } @else { (headers(&it, view, usize::MAX)) }
+    };
+    page(format!("Topic {name}"), body)
+}
+
+pub(in crate::cli::console) async fn download(visit: &Visit, client: &mut Client) -> Outcome {
+    let (name, it) = find(visit, client, usize::MAX).await?;
+    let value = it.value.ok_or_else(|| Failure::NotFound("The value of this record is null.".to_owned()))?;
+    // The brokers know the topic, so its name has no character that means something in a header.
+    Ok(Answer::File { name: format!("{name}-{}-{}.bin", it.partition, it.offset), bytes: value.into_front().into() })
+}
+
+pub(super) fn headers(message: &Message, view: &str, shown_max: usize) -> Markup {
+    let left_out = message.headers_left_out + message.headers.len().saturating_sub(shown_max);
+    html! {
+        @for (name, value) in message.headers.iter().take(shown_max) {
+            div.header { (stored::show(Some(name), "auto")) "=" (stored::show(value.as_ref(), view)) }
+        }
+        @if left_out > 0 { span.quiet { "and " (left_out) " more" } }
+    }
+}

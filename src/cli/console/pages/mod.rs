@@ -1,0 +1,19 @@
+//! The pages, and the changes that their forms make: one file for each.
+
+pub(super) mod acls;
+pub(super) mod configs;
+pub(super) mod group;
+pub(super) mod groups;
+pub(super) mod message;
+pub(super) mod messages;
+pub(super) mod overview;
+pub(super) mod partitions;
+pub(super) mod produce;
+pub(super) mod quotas;
+pub(super) mod reset;
+pub(super) mod slow;
+mod tabs;
+pub(super) mod topic;
+pub(super) mod topics;
+pub(super) mod transactions;
+pub(super) mod users;

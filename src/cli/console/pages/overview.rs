@@ -1,0 +1,149 @@
+//! The first page: is the cluster well, and what is it doing?
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+
+use super::partitions;
+use crate::cli::client::Client;
+use crate::cli::cluster::health::Health;
+use crate::cli::cluster::status::measured;
+use crate::cli::console::chart::chart;
+use crate::cli::console::lag::Survey;
+use crate::cli::console::show::{self, UNKNOWN, bytes, count, counted, span, state, table};
+use crate::cli::console::visit::{Outcome, Visit, link, page};
+use crate::metrics::report::{KEPT_MS, Rates, Report};
+use crate::protocol::messages::DescribeLogDirsRequest;
+
+/// Partitions in trouble that are named here.
+const NAMED_MAX: usize = 10;
+/// Brokers take a sample this often, each at its own moment.
+const STEP_MS: i64 = 10_000;
+/// From this share of a disk on, it is marked.
+const NEARLY_FULL: f64 = 0.9;
+
+/// A disk's usable and total bytes.
+type Disk = (i64, i64);
+
+pub(in crate::cli::console) async fn show(_: &Visit, client: &mut Client) -> Outcome {
+    let health = measured(client, NAMED_MAX).await?;
+    let mut survey = Survey::new(client);
+    let no_topics = || DescribeLogDirsRequest { topics: Some(Vec::new()) };
+    let requests = survey.brokers().into_iter().map(|broker| (broker, no_topics())).collect();
+    let mut disks = BTreeMap::new();
+    for (broker, told) in survey.ask(requests).await {
+        disks.extend(
+            told.results.iter().filter(|it| it.total_bytes > 0).map(|it| (broker, (it.usable_bytes, it.total_bytes))),
+        );
+    }
+    let reports = survey.reports().await;
+    let rates = |of: fn(&Rates) -> f64| summed(&reports, of);
+    let body = html! {
+        div #overview data-live {
+            p.health { (sentence(&health)) }
+            (advice(&health))
+            (show::gaps(&survey.gaps))
+            div.charts hidden[reports.is_empty()] {
+                (chart("Written", &rates(|it| it.produced_bytes), |it| bytes(it) + "/s"))
+                (chart("Read", &rates(|it| it.fetched_bytes), |it| bytes(it) + "/s"))
+                (chart("Requests", &rates(|it| it.requests), |it| count(it.round()) + "/s"))
+            }
+            @if !reports.is_empty() && reports.len() < health.brokers.len() {
+                p.quiet { "The charts leave out brokers that do not answer, and their past too." }
+            }
+            h2 { "Brokers" }
+            (brokers(&health, &disks, &reports))
+            (partitions::troubles(&health, NAMED_MAX))
+        }
+    };
+    page("Overview", body)
+}
+
+fn sentence(health: &Health) -> Markup {
+    let (brokers, partitions) = (counted(health.brokers.len(), "broker"), counted(health.partitions, "partition"));
+    match health.is_healthy() {
+        true => state(true, &format!("The cluster is healthy: {brokers}, {partitions}.")),
+        false => state(false, &format!("The cluster is not healthy: {}.", health.problems().join("; "))),
+    }
+}
+
+/// What the reader can do next.
+fn advice(health: &Health) -> Markup {
+    let away: Vec<i32> = health.brokers.iter().filter(|(_, broker)| !broker.is_up).map(|(id, _)| *id).collect();
+    html! {
+        @if !away.is_empty() {
+            p {
+                "Start broker " (show::list(&away)) " again: it catches up by itself. "
+                @if health.leaderless.is_empty() { "Meanwhile the others lead its partitions." }
+                @else { "Until then, partitions without a leader are neither written nor read." }
+                " If it runs, " code { "ottla doctor" } " on its machine looks for the cause."
+            }
+        }
+        @if health.topics == 0 { p { "There is no topic yet. " a href="/topics" { "Create one" } "." } }
+        @if let Some(warning) = health.warning(NAMED_MAX) { p.warning { (warning.trim_end().replace('\n', ": ")) } }
+        @if let Some(levels) = health.levels.filter(|it| it.now < it.newest) {
+            p { "The cluster has level " (levels.now) ". Once all brokers are new, " code { "ottla cluster upgrade" } " raises it." }
+        }
+    }
+}
+
+fn brokers(health: &Health, disks: &BTreeMap<i32, Disk>, reports: &BTreeMap<i32, Report>) -> Markup {
+    let rows = html! {
+        @for (id, broker) in &health.brokers {
+            @let report = reports.get(id);
+            tr {
+                td { a href=(link("/broker", &[("broker", &id.to_string())])) { "Broker " (id) } }
+                td {
+                    (state(broker.is_up, if broker.is_up { "up" } else { "not there" }))
+                    @if health.controller == Some(*id) { ", controller" }
+                    @if broker.is_drained { @if broker.replicas == 0 { ", drained" } @else { ", draining" } }
+                }
+                td { (broker.address.as_deref().unwrap_or(UNKNOWN)) @if let Some(rack) = &broker.rack { ", rack " (rack) } }
+                td.n { (count(broker.leaders)) }
+                td.n { (count(broker.replicas)) }
+                td { @if let Some(known) = disks.get(id) { (disk(*known)) } @else { (UNKNOWN) } }
+                td { (report.map_or(UNKNOWN, |it| &it.version)) }
+                td { @if let Some(it) = report { (span(it.time_ms.saturating_sub(it.started_ms))) } @else { (UNKNOWN) } }
+            }
+        }
+    };
+    table("Brokers", &["Broker", "State", "Address", "#Leaders", "#Replicas", "Disk", "Version", "Up for"], &rows, "")
+}
+
+fn disk((usable, total): Disk) -> Markup {
+    let words = format!("{} free of {}", bytes(usable as f64), bytes(total as f64));
+    html! { @if 1.0 - usable as f64 / total as f64 >= NEARLY_FULL { (state(false, &words)) } @else { (words) } }
+}
+
+/// Adds the brokers' rates up, by how long ago each was. So their clocks need not agree.
+fn summed(reports: &BTreeMap<i32, Report>, of: fn(&Rates) -> f64) -> Vec<(i64, f64)> {
+    let mut sums: BTreeMap<i64, f64> = BTreeMap::new();
+    for report in reports.values() {
+        let step = |sample: &Rates| report.time_ms.saturating_sub(sample.time_ms).clamp(0, KEPT_MS) / STEP_MS;
+        // A sample stands for the time until the next, which may come a little late.
+        let mut newer = 0;
+        for sample in report.rates.iter().rev() {
+            for step in newer.max(step(sample) - 1)..=step(sample) {
+                *sums.entry(step).or_default() += of(sample);
+            }
+            newer = step(sample) + 1;
+        }
+    }
+    sums.into_iter().rev().map(|(step, sum)| (step * STEP_MS, sum)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_add_up_whatever_the_brokers_clocks_say() {
+        let report = |time_ms: i64, ages: &[i64], requests| {
+            let rates = ages.iter().map(|age| Rates { time_ms: time_ms - age, requests, ..Rates::default() }).collect();
+            Report { time_ms, rates, ..Report::default() }
+        };
+        let late = report(9_000_000, &[30_010, 20_005, 9_999], 10.0);
+        let reports = [(1, report(50_000, &[33_000, 23_000, 13_000, 3_000], 1.0)), (2, late)].into();
+        assert_eq!(summed(&reports, |it| it.requests), [(30_000, 11.0), (20_000, 11.0), (10_000, 11.0), (0, 11.0)]);
+    }
+}

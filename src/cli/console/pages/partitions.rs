@@ -1,0 +1,94 @@
+//! Partitions in trouble, and moves of replicas.
+
+use maud::{Markup, html};
+
+use super::tabs::timeout_ms;
+use crate::cli::client::{Client, ClientError};
+use crate::cli::cluster::health::{Health, Partition};
+use crate::cli::cluster::status::measured;
+use crate::cli::connect::Failure;
+use crate::cli::console::show::{count, counted, input, list, state, table, topic_link};
+use crate::cli::console::visit::{Outcome, Visit, done, page};
+use crate::cli::value;
+use crate::config::lenient;
+use crate::protocol::messages::AlterPartitionReassignmentsRequest;
+use crate::protocol::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
+
+const NAMED_MAX: usize = 200;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let health = measured(client, NAMED_MAX).await?;
+    let moves = html! {
+        @for it in health.moving.iter().take(NAMED_MAX) {
+            @let hidden = [("topic", it.topic.as_str()), ("partition", &it.partition.to_string()), ("cancel", "on")];
+            tr {
+                td { (topic_link(&it.topic)) } td.n { (it.partition) } td { (list(&it.adding)) } td { (list(&it.removing)) }
+                td { (visit.form("/partitions/move", &hidden, &html! { button { "Cancel" } })) }
+            }
+        }
+    };
+    let controls = html! {
+        (input("Topic", "topic", visit.field("topic"), ""))
+        (input("Partition", "partition", visit.field("partition"), "0"))
+        (input("Brokers, the leader first", "brokers", visit.field("brokers"), "2, 3, 4"))
+        button { "Move the replicas" }
+    };
+    let all = counted(health.partitions, "partition");
+    let lacking = health.leaderless.len() + health.under_replicated.len();
+    let body = html! {
+        div #partitions data-live {
+            p.health {
+                @if lacking == 0 { (state(true, &format!("{all}, each with a leader and all replicas."))) }
+                @else { (state(false, &format!("{all}, {} of them without a leader or a replica.", count(lacking)))) }
+            }
+            h2 { "Moving: " (count(health.moving.len())) }
+            (table("Moves", &["Topic", "#Partition", "To brokers", "From brokers", "Action"], &moves, "No replica is on the move."))
+        }
+        (visit.form("/partitions/move", &[], &controls))
+        div #troubles data-live { (troubles(&health, NAMED_MAX)) }
+    };
+    page("Partitions", body)
+}
+
+/// The partitions that lack a leader or a replica, the first of each kind by name.
+pub(super) fn troubles(health: &Health, named_max: usize) -> Markup {
+    let rows = |all: &[Partition]| {
+        // The brokers' own topics would fill the list, since their names come first.
+        let (internal, others): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.topic.starts_with("__"));
+        html! {
+            @for [topic, partition, leader, replicas, in_sync, missing] in others.into_iter().chain(internal).take(named_max).map(Partition::row) {
+                tr { td { (topic_link(&topic)) } td.n { (partition) } td { (leader) } td { (replicas) } td { (in_sync) } td { (missing) } }
+            }
+        }
+    };
+    html! {
+        @for (what, all) in [("Without a leader", &health.leaderless), ("Lacking a replica", &health.under_replicated)] {
+            @if !all.is_empty() {
+                h2 { (what) ": " (count(all.len())) " of " (counted(health.partitions, "partition")) }
+                (table(what, &["Topic", "#Partition", "Leader", "Replicas", "In sync", "Missing broker"], &rows(all), ""))
+                @if all.len() > named_max { p.quiet { "And " (count(all.len() - named_max)) " more." } }
+            }
+        }
+    }
+}
+
+pub(in crate::cli::console) async fn reassign(visit: &Visit, client: &mut Client) -> Outcome {
+    let (topic, partition_index) = (visit.read("topic", value::topic)?, visit.required_number("partition")?);
+    let ids = |text: &str| lenient::list(text).into_iter().map(value::number(0, i32::MAX)).collect();
+    let replicas: Option<Vec<i32>> = (!visit.has("cancel")).then(|| visit.read("brokers", ids)).transpose()?;
+    let notice = match &replicas {
+        None => format!("The move of partition {partition_index} of {topic} is cancelled."),
+        Some(none) if none.is_empty() => return Err(Failure::Usage("brokers: name one at least".to_owned())),
+        Some(brokers) => format!("Partition {partition_index} of {topic} moves to broker {}.", list(brokers)),
+    };
+    let partitions = vec![ReassignablePartition { partition_index, replicas }];
+    let topics = vec![ReassignableTopic { name: topic.as_str().into(), partitions }];
+    let request = AlterPartitionReassignmentsRequest { timeout_ms: timeout_ms(client), topics, ..Default::default() };
+    let (response, what) =
+        (client.ask_controller(&request).await?, format!("moving partition {partition_index} of {topic}"));
+    ClientError::check(&what, response.error_code, response.error_message.as_deref())?;
+    for it in response.responses.iter().flat_map(|topic| &topic.partitions) {
+        ClientError::check(&what, it.error_code, it.error_message.as_deref())?;
+    }
+    done(notice, "/partitions".to_owned())
+}

@@ -1,0 +1,70 @@
+//! Writes one record.
+
+use maud::html;
+
+use super::tabs::{named, tabs};
+use crate::cli::client::Client;
+use crate::cli::console::show::{choice, input};
+use crate::cli::console::stored::from_hex;
+use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::produce::{Partitioner, Sender, now_ms};
+use crate::protocol::compression::Compression;
+use crate::protocol::record::NewRecord;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let (name, _) = named(visit, client).await?;
+    let controls = html! {
+        (input("Key", "key", "", "none"))
+        (input("Partition", "partition", "", "by the key"))
+        (choice("The value is", "as", &["text", "json", "hex", "null"], "text"))
+        label { "Value" textarea name="value" rows="8" spellcheck="false" autofocus {} }
+        label { "Headers, one name=value on a line" textarea name="headers" rows="2" spellcheck="false" {} }
+        button { "Produce" }
+    };
+    page(
+        format!("Topic {name}"),
+        html! { (tabs(visit, &name)) (visit.form("/produce", &[("topic", &name)], &controls)) },
+    )
+}
+
+pub(in crate::cli::console) async fn send(visit: &Visit, client: &mut Client) -> Outcome {
+    let (name, topic) = named(visit, client).await?;
+    let value = visit.read("value", |_| value(visit.field("value"), visit.field("as")))?;
+    let headers = visit.read("headers", |_| headers(visit.field("headers")))?;
+    let key = Some(visit.field("key").as_bytes()).filter(|key| !key.is_empty());
+    let mut partitioner = Partitioner::new(&topic, visit.number("partition")?)?;
+    (0..rand::random_range(0..topic.partitions.len().max(1))).for_each(|_| partitioner.turn());
+    let partition = partitioner.partition(key);
+    let mut sender = Sender::new(visit.site.connect(visit.session.login.as_ref(), client.timeout()).await?, topic, -1);
+    // A retry then writes the record only once.
+    sender.become_idempotent().await?;
+    let mut batch = sender.batch(partition, Compression::None);
+    batch.push(&NewRecord { timestamp: now_ms(), key, value: value.as_deref(), headers: &headers });
+    sender.send([(partition, batch)].into()).await?;
+    let offset = sender.written().get(&partition).and_then(|written| written.first_offset);
+    let at = offset.map(|offset| format!(", at offset {offset}")).unwrap_or_default();
+    done(format!("The message is written to partition {partition}{at}."), link("/messages", &[("topic", &name)]))
+}
+
+fn value(typed: &str, form: &str) -> Result<Option<Vec<u8>>, String> {
+    // A browser sends each end of a line as CR LF, whatever was typed.
+    let text = typed.replace("\r\n", "\n");
+    match form {
+        "text" | "" => Ok(Some(text.into())),
+        "json" => match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
+            Ok(_) => Ok(Some(text.into())),
+            Err(error) => Err(format!("this is no JSON: {error}")),
+        },
+        "hex" => from_hex(&text).map(Some),
+        "null" if text.is_empty() => Ok(None),
+        _ => Err("a null value has no text".to_owned()),
+    }
+}
+
+type Header<'a> = (&'a str, Option<&'a [u8]>);
+
+fn headers(typed: &str) -> Result<Vec<Header<'_>>, String> {
+    let lines = typed.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
+    let pairs = lines.map(|(at, line)| line.split_once('=').ok_or(format!("line {} is not name=value", at + 1)));
+    pairs.map(|pair| pair.map(|(name, value)| (name.trim(), Some(value.as_bytes())))).collect()
+}

@@ -1,0 +1,76 @@
+//! How much clients may ask of each broker.
+
+use maud::{Markup, html};
+
+use crate::cli::client::Client;
+use crate::cli::connect::Failure;
+use crate::cli::console::show::{choice, input, table};
+use crate::cli::console::visit::{Outcome, Visit, done, page};
+use crate::cli::quota::{alter, describe, quota, rate};
+use crate::machine::access::{EntityType, Quota};
+use crate::protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
+use crate::protocol::messages::describe_client_quotas::{EntityData, EntryData};
+
+const KINDS: [(EntityType, &str); 3] =
+    [(EntityType::User, "User"), (EntityType::ClientId, "Client id"), (EntityType::Ip, "Address")];
+/// As a name, it stands for each that has no quota of its own.
+const DEFAULT: &str = "(default)";
+
+fn name(entry: &EntryData, kind: EntityType) -> &str {
+    let part = entry.entity.iter().find(|part| part.entity_type == kind.name());
+    part.map_or("", |part| part.entity_name.as_deref().unwrap_or(DEFAULT))
+}
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let (mut all, is_found) = (describe(client, &[]).await?, visit.finder());
+    all.retain(|entry| KINDS.iter().any(|(kind, _)| is_found(name(entry, *kind))));
+    all.sort_by_cached_key(|entry| KINDS.map(|(kind, _)| name(entry, kind).to_owned()));
+    let (shown, pager) = visit.part_of(&all);
+    let quotas: Vec<&str> = Quota::ALL.iter().map(|quota| quota.name()).collect();
+    let controls = html! {
+        @for (kind, label) in KINDS { (input(label, kind.name(), "", &format!("a name, or {DEFAULT}"))) }
+        (choice("Quota", "quota", &quotas, "")) (input("Each second", "rate", "", "10000000"))
+        button { "Set" }
+    };
+    let columns = ["User", "Client id", "Address", "Quota", "#Each second", "Action"];
+    let body = html! {
+        p { "Each quota counts on each broker by itself. " (DEFAULT) " stands for each that has no quota of its own." }
+        (visit.find_form("Name contains", &html! {}))
+        (visit.folded_form("Set a quota", "/quotas/set", &[], &controls))
+        (table("Quotas", &columns, &html! { @for entry in shown { (rows(visit, entry)) } }, "No quota is there to be shown."))
+        (pager)
+    };
+    page("Quotas", body)
+}
+
+fn rows(visit: &Visit, entry: &EntryData) -> Markup {
+    let [user, client, address] = KINDS.map(|(kind, _)| (kind.name(), name(entry, kind)));
+    html! {
+        @for set in &entry.values {
+            @let hidden = [user, client, address, ("quota", set.key.as_str()), ("delete", "on")];
+            tr {
+                @for (_, text) in &hidden[..4] { td { bdi { (text) } } }
+                td.n { (set.value) }
+                td { (visit.form("/quotas/set", &hidden, &html! { button { "Delete" } })) }
+            }
+        }
+    }
+}
+
+pub(in crate::cli::console) async fn set(visit: &Visit, client: &mut Client) -> Outcome {
+    let (quota, remove) = (visit.read("quota", quota)?, visit.has("delete"));
+    let part = |(kind, _): (EntityType, &str)| {
+        // What a page has shown is deleted under exactly its name.
+        let name = if remove { visit.field(kind.name()) } else { visit.field(kind.name()).trim() };
+        let entity_name = (name != DEFAULT).then(|| name.into());
+        (!name.is_empty()).then(|| EntityData { entity_type: kind.name().into(), entity_name })
+    };
+    let entity: Vec<EntityData> = KINDS.into_iter().filter_map(part).collect();
+    if entity.is_empty() {
+        return Err(Failure::Usage("Name a user, a client id or an address.".to_owned()));
+    }
+    let value = if remove { 0.0 } else { visit.read("rate", rate)? };
+    let ops = vec![OpData { key: quota.name().into(), value, remove }];
+    alter(client, AlterClientQuotasEntry { entity, ops }, false, "setting the quota").await?;
+    done(format!("The quota is {}.", if remove { "deleted" } else { "set" }), "/quotas".to_owned())
+}

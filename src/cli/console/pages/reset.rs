@@ -1,0 +1,105 @@
+//! Moves a group's offsets: first a preview, then exactly the offsets that it has shown.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+
+use super::group::check_creates_nothing;
+use crate::cli::client::Client;
+use crate::cli::connect::Failure;
+use crate::cli::console::show::{self, count, counted, group_link, input, table, topic_link};
+use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::group::offsets::{Partition, active_members, commit, committed, non_empty_group};
+use crate::cli::group::reset::{Target, wanted};
+use crate::cli::value;
+use crate::config::lenient;
+
+type Offsets = BTreeMap<Partition, i64>;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let name = visit.field("group");
+    let preview = match visit.has("to") {
+        false => html! {},
+        true => {
+            preview(visit, client, name).await.unwrap_or_else(|failure| html! { p.problem role="alert" { (failure) } })
+        }
+    };
+    let field = |label, name, hint| input(label, name, visit.field(name), hint);
+    let body = html! {
+        p { "Sets where group " (group_link(name)) " goes on reading. Nothing changes before you have seen a preview." }
+        form action="/group/reset" {
+            input type="hidden" name="group" value=(name);
+            (field("To offset or time (UTC)", "to", "start, end, 2026-01-31 14:00"))
+            (field("Or by so many records", "shift", "-10"))
+            (field("Only these topics", "topics", "all that it reads"))
+            button { "Preview" }
+        }
+        (preview)
+    };
+    page("Reset offsets", body)
+}
+
+async fn preview(visit: &Visit, client: &mut Client, group: &str) -> Result<Markup, Failure> {
+    let topics: Vec<String> =
+        visit.read("topics", |text| lenient::list(text).into_iter().map(value::topic).collect())?;
+    let to = visit.read("to", |text| Some(text).filter(|text| !text.is_empty()).map(show::position).transpose())?;
+    let target = match (to, visit.number("shift")?) {
+        (Some(position), None) => Target::To(position),
+        (None, Some(records)) => Target::Shift(records),
+        _ => return Err(Failure::Usage("Say either where to, or by how many records.".to_owned())),
+    };
+    check_creates_nothing(client, group).await?;
+    let before = committed(client, group).await?;
+    let after = wanted(client, &topics, target, &before).await?;
+    if after.is_empty() {
+        return Err(Failure::Usage("The group has no offsets there: name the topics, and a position.".to_owned()));
+    }
+    let rows = html! {
+        @for (key @ (topic, partition), after) in &after {
+            tr {
+                td { (topic_link(topic)) } td.n { (partition) }
+                td.n { (before.get(key).map_or_else(|| "none".to_owned(), count)) } td.n { (count(after)) }
+                td { @match before.get(key).map(|before| after - before) {
+                    None => {}
+                    Some(0) => "stays",
+                    Some(back @ ..0) => { "reads " (count(-back)) " again" }
+                    Some(on) => { "skips " (count(on)) }
+                } }
+            }
+        }
+    };
+    let in_the_way = active_members(client, group).await?;
+    Ok(html! {
+        h2 { "Preview" }
+        (table("Preview", &["Topic", "#Partition", "#Before", "#After", "The group"], &rows, ""))
+        @if let Some(members) = in_the_way { p.warning { "Stop " (members) " first: while a group has members, only they commit." } }
+        (visit.form("/group/reset", &[("group", group), ("offsets", &written(&after))], &html! { button { "Set these offsets" } }))
+    })
+}
+
+/// A topic's name has neither a colon nor a space.
+fn written(offsets: &Offsets) -> String {
+    offsets.iter().map(|((topic, partition), offset)| format!("{topic}:{partition}:{offset} ")).collect()
+}
+
+fn read(text: &str) -> Result<Offsets, String> {
+    let one = |word: &str| {
+        let ((topic, partition), offset) =
+            word.rsplit_once(':').and_then(|(it, offset)| Some((it.split_once(':')?, offset)))?;
+        Some(((topic.to_owned(), partition.parse().ok()?), offset.parse().ok().filter(|offset| *offset >= 0)?))
+    };
+    let all: Option<Offsets> = text.split_whitespace().map(one).collect();
+    all.filter(|all| !all.is_empty()).ok_or_else(|| "these are not those of a preview".to_owned())
+}
+
+pub(in crate::cli::console) async fn apply(visit: &Visit, client: &mut Client) -> Outcome {
+    let (group, offsets) = (visit.field("group"), visit.read("offsets", read)?);
+    if let Some(members) = active_members(client, group).await? {
+        return Err(non_empty_group(group, &members).into());
+    }
+    commit(client, group, &offsets).await?;
+    done(
+        format!("The group goes on from new offsets in {}.", counted(offsets.len(), "partition")),
+        link("/group", &[("group", group)]),
+    )
+}

@@ -1,0 +1,38 @@
+//! The latest slow requests of all brokers.
+
+use maud::html;
+
+use crate::cli::client::Client;
+use crate::cli::console::lag::Survey;
+use crate::cli::console::show::{self, count, table, time};
+use crate::cli::console::visit::{Outcome, Visit, page};
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let mut survey = Survey::new(client);
+    let reports = survey.reports().await;
+    let mut all: Vec<_> =
+        reports.iter().flat_map(|(broker, report)| report.slow.iter().map(move |it| (broker, it))).collect();
+    all.sort_by_key(|(_, it)| std::cmp::Reverse(it.time_ms));
+    let (shown, pager) = visit.part_of(&all);
+    let rows = html! {
+        @for (broker, it) in shown {
+            tr {
+                td.time { (time(it.time_ms)) } td.n { (broker) } td { (it.api) } td.n { (count(it.took_ms)) " ms" }
+                td { bdi { (it.principal) } } td { (it.address) }
+            }
+        }
+    };
+    let columns = ["Time (UTC)", "#Broker", "Request", "#Took", "User", "From"];
+    let body = html! {
+        p {
+            "Each broker's latest 100 requests that took 100 ms or more, without those that are meant to wait: fetches and joins. "
+            "Slow writes mostly come from a disk or a replica: " code { "ottla doctor" } " measures the one and checks the other."
+        }
+        div #slow data-live {
+            (show::gaps(&survey.gaps))
+            @if !reports.is_empty() { (table("Slow requests", &columns, &rows, "No request was slow in the last hour.")) }
+            (pager)
+        }
+    };
+    page("Slow requests", body)
+}

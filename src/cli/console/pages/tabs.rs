@@ -1,0 +1,40 @@
+//! What the pages of one topic have in common.
+
+use maud::{Markup, html};
+
+use crate::cli::client::{Client, ClientError};
+use crate::cli::connect::Failure;
+use crate::cli::console::visit::{Visit, link};
+use crate::cli::value;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::metadata::MetadataResponseTopic;
+
+const TABS: [(&str, &str); 4] =
+    [("/topic", "Summary"), ("/messages", "Messages"), ("/produce", "Produce"), ("/topic/configs", "Configs")];
+
+pub(super) fn tabs(visit: &Visit, topic: &str) -> Markup {
+    let here = if visit.path == "/message" { "/messages" } else { &visit.path };
+    html! {
+        nav aria-label="This topic" {
+            @for (path, name) in TABS {
+                a href=(link(path, &[("topic", topic)])) aria-current=[(here == path).then_some("page")] { (name) }
+            }
+        }
+    }
+}
+
+/// Returns the topic that the request names, whether or not its partitions have leaders.
+pub(super) async fn named(visit: &Visit, client: &mut Client) -> Result<(String, MetadataResponseTopic), Failure> {
+    let name = visit.read("topic", value::topic)?;
+    let found = client.metadata(Some(&[&name]), false).await?.topics.pop();
+    let found = found.filter(|topic| topic.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let mut topic = found.ok_or_else(|| Failure::NotFound(format!("There is no topic {name}.")))?;
+    ClientError::check(&format!("topic {name}"), topic.error_code, None)?;
+    topic.partitions.sort_by_key(|partition| partition.partition_index);
+    Ok((name, topic))
+}
+
+/// The client's timeout, as requests carry it.
+pub(super) fn timeout_ms(client: &Client) -> i32 {
+    i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX)
+}

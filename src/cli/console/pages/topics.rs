@@ -1,0 +1,98 @@
+//! All topics, each with the groups that read it.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+
+use super::tabs::timeout_ms;
+use crate::cli::client::{Client, ClientError};
+use crate::cli::console::lag::{Bounds, Offsets, Survey, in_topic, name_of};
+use crate::cli::console::show::{
+    self, count, count_if_known, counted, group_link, input, state, table, tick, topic_link,
+};
+use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::value;
+use crate::protocol::messages::CreateTopicsRequest;
+use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use crate::protocol::messages::metadata::MetadataResponseTopic;
+
+/// Groups that are named beside a topic: those that are furthest behind.
+const GROUPS_NAMED_MAX: usize = 3;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let (mut all, is_found) = (client.metadata(None, false).await?.topics, visit.finder());
+    all.retain(|topic| (visit.has("internal") || !topic.is_internal) && is_found(name_of(topic)));
+    all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let (topics, pager) = visit.part_of(&all);
+    let (names, mut survey) = (topics.iter().map(name_of).collect::<BTreeSet<_>>(), Survey::new(client));
+    let groups = survey.groups().await;
+    let offsets = survey.offsets(&groups, &|topic| names.contains(topic)).await;
+    let bounds = survey.bounds(topics).await;
+    let rows = html! {
+        @for topic in topics {
+            tr {
+                td { (topic_link(name_of(topic))) }
+                td { (health(topic)) }
+                td.n { (count(topic.partitions.len())) }
+                td.n { (topic.partitions.first().map_or(0, |it| it.replica_nodes.len())) }
+                td.n { (count_if_known(bounds.records(topic))) }
+                td { (readers(name_of(topic), &offsets, &bounds)) }
+            }
+        }
+    };
+    let controls = html! {
+        (input("Name", "topic", "", ""))
+        (input("Partitions", "partitions", "", "the default"))
+        (input("Replicas", "replicas", "", "the default"))
+        (tick("Compacted: keeps the last value of each key", "compacted", false))
+        button { "Create" }
+    };
+    let columns = ["Topic", "State", "#Partitions", "#Replicas", "#Offsets", "Groups and their lag"];
+    let body = html! {
+        (visit.find_form("Name contains", &tick("Internal ones too", "internal", visit.has("internal"))))
+        (visit.folded_form("Create a topic", "/topics/create", &[], &controls))
+        div #topics data-live {
+            (show::gaps(&survey.gaps))
+            (table("Topics", &columns, &rows, "No topic is there to be shown."))
+            (pager)
+        }
+    };
+    page("Topics", body)
+}
+
+fn health(topic: &MetadataResponseTopic) -> Markup {
+    let leaderless = topic.partitions.iter().filter(|it| it.leader_id < 0).count();
+    let lacking = topic.partitions.iter().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count();
+    match (leaderless, lacking) {
+        (0, 0) => state(true, "healthy"),
+        (0, _) => state(false, &format!("{} short of a replica", counted(lacking, "partition"))),
+        _ => state(false, &format!("{} without a leader", counted(leaderless, "partition"))),
+    }
+}
+
+fn readers(topic: &str, offsets: &Offsets, bounds: &Bounds) -> Markup {
+    let reading = offsets.iter().filter(|(_, offsets)| in_topic(offsets, topic).next().is_some());
+    let mut lags: Vec<_> = reading.map(|(group, offsets)| (bounds.lag(in_topic(offsets, topic)), group)).collect();
+    lags.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
+    html! {
+        @for (lag, group) in lags.iter().take(GROUPS_NAMED_MAX) { div { (group_link(group)) " " (count_if_known(*lag)) " behind" } }
+        @if lags.len() > GROUPS_NAMED_MAX { div.quiet { "and " (count(lags.len() - GROUPS_NAMED_MAX)) " more" } }
+    }
+}
+
+pub(in crate::cli::console) async fn create(visit: &Visit, client: &mut Client) -> Outcome {
+    let name = visit.read("topic", value::topic)?;
+    let compact = CreatableTopicConfig { name: "cleanup.policy".into(), value: Some("compact".into()) };
+    let topic = CreatableTopic {
+        name: name.as_str().into(),
+        num_partitions: visit.number("partitions")?.unwrap_or(-1),
+        replication_factor: visit.number("replicas")?.unwrap_or(-1),
+        assignments: Vec::new(),
+        configs: visit.has("compacted").then_some(compact).into_iter().collect(),
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: timeout_ms(client), validate_only: false };
+    for it in client.ask_controller(&request).await?.topics {
+        ClientError::check(&format!("creating topic {name}"), it.error_code, it.error_message.as_deref())?;
+    }
+    done(format!("Topic {name} is created."), link("/topic", &[("topic", &name)]))
+}

@@ -1,0 +1,64 @@
+//! Transactional ids, and transactions that hang.
+
+use maud::{Markup, html};
+
+use crate::cli::client::Client;
+use crate::cli::connect::Failure;
+use crate::cli::console::show::{count, input, table, tick, topic_link};
+use crate::cli::console::visit::{Outcome, Visit, page};
+use crate::cli::txn::hanging::{self, Scope};
+use crate::cli::txn::known::{self, with_retries};
+use crate::cli::value;
+use crate::protocol::messages::ListTransactionsRequest;
+
+const OPEN: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
+const PARTITIONS_NAMED_MAX: usize = 5;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let state_filters = OPEN.into_iter().filter(|_| !visit.has("ended")).map(Into::into).collect();
+    let (filter, is_found) = (ListTransactionsRequest { state_filters, ..Default::default() }, visit.finder());
+    let mut all = with_retries(client, async |client| known::all(client, &filter).await).await?;
+    all.retain(|known| is_found(&known.told.transactional_id));
+    let (shown, pager) = visit.part_of(&all);
+    let rows = html! {
+        @for known in shown {
+            @let more = known.partitions().count().saturating_sub(PARTITIONS_NAMED_MAX);
+            tr {
+                td { bdi { (known.told.transactional_id.as_str()) } } td { (known.told.transaction_state.as_str()) } td.n { (known.open_for()) }
+                td {
+                    @for (topic, partition) in known.partitions().take(PARTITIONS_NAMED_MAX) { div { (topic_link(topic)) ": " (partition) } }
+                    @if more > 0 { div.quiet { "and " (count(more)) " more" } }
+                }
+                td.n { (known.told.producer_id) } td.n { (known.coordinator) }
+            }
+        }
+    };
+    let columns = ["Transactional id", "State", "#Open for", "Partitions", "#Producer id", "#Coordinator"];
+    let listed = html! { (table("Transactions", &columns, &rows, "No transaction is there to be shown.")) (pager) };
+    let hanging = if visit.has("hanging") { Some(hanging(visit, client).await?) } else { None };
+    let body = html! {
+        (visit.find_form("Id contains", &tick("Ended ones too", "ended", visit.has("ended"))))
+        // The search for hanging transactions asks every partition, and is not repeated.
+        div #transactions data-live[hanging.is_none()] { (listed) }
+        h2 { "Hanging transactions" }
+        p { "A transaction hangs if no coordinator will end it in a partition. Consumers with read_committed stop before it." }
+        form action="/transactions" { (input("In topic", "hanging", visit.field("hanging"), "all")) button { "Look for them" } }
+        @if let Some(hanging) = hanging { (hanging) }
+    };
+    page("Transactions", body)
+}
+
+async fn hanging(visit: &Visit, client: &mut Client) -> Result<Markup, Failure> {
+    let topic =
+        visit.read("hanging", |text| Some(text).filter(|text| !text.is_empty()).map(value::topic).transpose())?;
+    let found = hanging::find(client, Scope { topic: topic.as_deref(), partition: None }).await?;
+    let rows = html! {
+        @for it in &found {
+            tr {
+                td { (topic_link(&it.start.topic)) } td.n { (it.start.partition) } td { bdi { (it.reason) } }
+                td { code { "ottla txn abort --hanging " (it.start.topic) } }
+            }
+        }
+    };
+    Ok(table("Hanging transactions", &["Topic", "#Partition", "Why it hangs", "What ends it"], &rows, "None hangs."))
+}

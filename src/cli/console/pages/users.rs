@@ -1,0 +1,55 @@
+//! Users who sign in with a password.
+
+use maud::html;
+
+use crate::cli::client::Client;
+use crate::cli::connect::Failure;
+use crate::cli::console::show::{input, table};
+use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::user::{delete_password, describe, mechanisms, set_password};
+use crate::cli::value;
+
+pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+    let (mut all, is_found) = (describe(client, None).await?, visit.finder());
+    all.retain(|it| is_found(&it.user));
+    all.sort_by(|a, b| a.user.cmp(&b.user));
+    let (shown, pager) = visit.part_of(&all);
+    let rows = html! {
+        @for it in shown {
+            tr {
+                td { bdi { (it.user.as_str()) } } td { (mechanisms(it).join(", ")) }
+                td { a href=(link("/acls", &[("find", &format!("User:{}", it.user))])) { "Rights" } }
+            }
+        }
+    };
+    let set = html! {
+        (input("User", "user", "", ""))
+        label { "Password" input type="password" name="password" required autocomplete="new-password"; }
+        button { "Set the password" }
+    };
+    let delete = html! { (input("User; the rights and quotas stay", "user", "", "")) button { "Delete" } };
+    let body = html! {
+        (visit.find_form("Name contains", &html! {}))
+        (table("Users", &["User", "Mechanisms", "More"], &rows, "No user is there to be shown."))
+        (pager)
+        p.quiet { "The admin of the brokers' configuration is not among them, nor are users with a certificate or a token." }
+        (visit.folded_form("Create a user, or change a password", "/users/set", &[], &set))
+        (visit.folded_form("Delete a user", "/users/delete", &[], &delete))
+    };
+    page("Users", body)
+}
+
+pub(in crate::cli::console) async fn set(visit: &Visit, client: &mut Client) -> Outcome {
+    let (name, password) = (visit.read("user", value::user)?, visit.field("password"));
+    if password.is_empty() {
+        return Err(Failure::Usage("password: it is empty".to_owned()));
+    }
+    set_password(client, &name, password).await?;
+    done(format!("User {name} has the new password."), "/users".to_owned())
+}
+
+pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
+    let name = visit.read("user", value::user)?;
+    delete_password(client, &name, false).await?;
+    done(format!("User {name} is deleted."), "/users".to_owned())
+}

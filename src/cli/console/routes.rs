@@ -1,0 +1,69 @@
+//! The paths of the console, and the access that each needs.
+
+use futures::future::LocalBoxFuture;
+
+use super::guard::Access::{self, Full, Look};
+use super::pages::{
+    acls, configs, group, groups, message, messages, overview, partitions, produce, quotas, reset, slow, topic, topics,
+    transactions, users,
+};
+use super::visit::{Outcome, Visit};
+use crate::cli::client::Client;
+
+pub(super) struct Route {
+    path: &'static str,
+    pub(super) needs: Access,
+    pub(super) run: for<'a> fn(&'a Visit, &'a mut Client) -> LocalBoxFuture<'a, Outcome>,
+}
+
+macro_rules! route {
+    ($path:literal, $needs:expr, $run:path) => {
+        Route { path: $path, needs: $needs, run: |visit, client| Box::pin($run(visit, client)) }
+    };
+    ($path:literal, $run:path) => {
+        route!($path, Full, $run)
+    };
+}
+
+/// By GET. None of them changes anything.
+static PAGES: &[Route] = &[
+    route!("/", Look, overview::show),
+    route!("/topics", Look, topics::show),
+    route!("/topic", Look, topic::show),
+    route!("/topic/configs", Look, configs::of_topic),
+    route!("/groups", Look, groups::show),
+    route!("/group", Look, group::show),
+    route!("/partitions", Look, partitions::show),
+    route!("/transactions", Look, transactions::show),
+    route!("/broker", configs::of_broker),
+    route!("/messages", messages::show),
+    route!("/message", message::show),
+    route!("/message/value", message::download),
+    route!("/produce", produce::show),
+    route!("/group/reset", reset::show),
+    route!("/users", users::show),
+    route!("/acls", acls::show),
+    route!("/quotas", quotas::show),
+    route!("/slow", slow::show),
+];
+
+/// By POST, with the token of a page.
+static CHANGES: &[Route] = &[
+    route!("/topics/create", topics::create),
+    route!("/topic/delete", topic::delete),
+    route!("/topic/partitions", topic::add_partitions),
+    route!("/topic/configs", configs::alter),
+    route!("/produce", produce::send),
+    route!("/group/reset", reset::apply),
+    route!("/group/delete", group::delete),
+    route!("/partitions/move", partitions::reassign),
+    route!("/users/set", users::set),
+    route!("/users/delete", users::delete),
+    route!("/acls/add", acls::add),
+    route!("/acls/delete", acls::delete),
+    route!("/quotas/set", quotas::set),
+];
+
+pub(super) fn find(path: &str, is_change: bool) -> Option<&'static Route> {
+    if is_change { CHANGES } else { PAGES }.iter().find(|route| route.path == path)
+}

@@ -1,0 +1,105 @@
+//! What the console knows of its broker: its names, and the listeners through which it is a client.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::broker::Broker;
+use crate::cli::client::{Client, Credentials, Login, Shortcut};
+use crate::cli::connect::Failure;
+use crate::config::{ClientCertificates, Config, Mechanism};
+use crate::security::tls::client_config;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Site {
+    pub(super) cluster: String,
+    pub(super) broker: i32,
+    pub(super) port: u16,
+    pub(super) has_tls: bool,
+    /// Whether the admin port listens on loopback alone.
+    pub(super) is_local: bool,
+    /// Whether it has a token: the operator wants it closed to strangers.
+    pub(super) has_token: bool,
+    /// The hosts that the broker advertises, in lower case.
+    pub(super) own_hosts: Vec<String>,
+    /// `admin.hosts`.
+    pub(super) named_hosts: Vec<String>,
+    /// A listener that asks for nothing.
+    pub(super) open: Option<Entrance>,
+    /// A listener with SASL.
+    pub(super) closed: Option<Entrance>,
+    /// Whether any listener asks who its clients are, be it by a certificate.
+    pub(super) knows_users: bool,
+    pub(super) mechanisms: Vec<Mechanism>,
+    pub(super) authority: Option<PathBuf>,
+}
+
+/// A listener of this broker.
+#[derive(Clone, Debug)]
+pub(super) struct Entrance {
+    pub(super) shortcut: Shortcut,
+    pub(super) has_tls: bool,
+    pub(super) is_public: bool,
+}
+
+impl Site {
+    /// Returns `None` if there is to be no console.
+    pub(super) fn of(broker: &Broker, config: &Config) -> Option<Self> {
+        let address = broker.admin_address().filter(|_| config.admin.console)?;
+        let listeners = || broker.context().listeners.iter().zip(broker.kafka_addresses());
+        // The console never shows the broker's certificate: its visitors would have a broker's rights.
+        let entrance = |has_sasl: bool| {
+            let usable = listeners().filter(|(it, _)| it.config.client_certificates != ClientCertificates::Required);
+            let (it, (_, bound)) = usable.into_iter().find(|(it, _)| it.config.protocol.has_sasl() == has_sasl)?;
+            let shortcut = Shortcut { advertised: it.advertised.to_string(), bound: reachable(*bound).to_string() };
+            let is_public = !bound.ip().to_canonical().is_loopback();
+            Some(Entrance { shortcut, has_tls: it.config.protocol.has_tls(), is_public })
+        };
+        let advertised = listeners().map(|(it, _)| &it.advertised);
+        let own = advertised.chain(&config.cluster.advertise).chain(&config.admin.listen);
+        let is_offered = |it: &&Mechanism| **it != Mechanism::OauthBearer || config.oauth.jwks.is_some();
+        let in_directory = config.tls.dir.as_ref().map(|dir| dir.join("ca.crt"));
+        Some(Self {
+            cluster: config.cluster.name.clone(),
+            broker: config.broker.id.0,
+            port: address.port(),
+            has_tls: config.admin.tls,
+            is_local: broker.is_admin_local(),
+            has_token: config.admin.token.is_some(),
+            own_hosts: own.map(|address| address.host.to_ascii_lowercase()).collect(),
+            named_hosts: config.admin.hosts.clone(),
+            open: entrance(false),
+            closed: entrance(true),
+            knows_users: listeners().any(|(it, _)| it.config.authenticates()),
+            mechanisms: config.security.mechanisms.iter().filter(is_offered).copied().collect(),
+            authority: config.tls.ca.clone().or(in_directory.filter(|file| file.exists())),
+        })
+    }
+
+    /// The mechanisms to try a password with: a user may have only one of SCRAM's. PLAIN sends the password.
+    pub(super) fn password_mechanisms(&self) -> Vec<Mechanism> {
+        let offered = |some: &[Mechanism]| some.iter().filter(|it| self.mechanisms.contains(it)).copied().collect();
+        let scram: Vec<_> = offered(&[Mechanism::ScramSha256, Mechanism::ScramSha512]);
+        if scram.is_empty() { offered(&[Mechanism::Plain]) } else { scram }
+    }
+
+    /// Connects as a visitor who has signed in, or as a client without a name.
+    pub(super) async fn connect(&self, login: Option<&Login>, timeout: Duration) -> Result<Client, Failure> {
+        let entrance = if login.is_some() { &self.closed } else { &self.open };
+        let entrance =
+            entrance.as_ref().ok_or_else(|| Failure::Usage("this broker has no such listener".to_owned()))?;
+        let tls = entrance.has_tls.then(|| client_config(self.authority.as_deref(), None)).transpose();
+        let tls = tls.map_err(|problem| Failure::Data { what: "the brokers' authority".to_owned(), problem })?;
+        let (credentials, shortcut) = (Credentials { tls, login: login.cloned() }, entrance.shortcut.clone());
+        let bootstrap = [shortcut.advertised.clone()];
+        Ok(Box::pin(Client::connect_by(&bootstrap, Some(shortcut), credentials, timeout)).await?)
+    }
+}
+
+fn reachable(bound: SocketAddr) -> SocketAddr {
+    match bound {
+        SocketAddr::V4(_) if bound.ip().is_unspecified() => (Ipv4Addr::LOCALHOST, bound.port()).into(),
+        SocketAddr::V6(_) if bound.ip().is_unspecified() => (Ipv6Addr::LOCALHOST, bound.port()).into(),
+        _ => bound,
+    }
+}

@@ -1,0 +1,147 @@
+//! One request as a page sees it, and what a page answers.
+
+use std::rc::Rc;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use maud::{Markup, html};
+
+use super::guard::Access;
+use super::sessions::Session;
+use super::site::Site;
+use crate::cli::connect::Failure;
+
+/// Rows of a list on one page.
+const ROWS: usize = 50;
+
+pub(super) struct Visit {
+    pub(super) site: Rc<Site>,
+    pub(super) session: Rc<Session>,
+    pub(super) access: Access,
+    /// Whether the browser has TLS, with this port or with a proxy before it.
+    pub(super) has_tls: bool,
+    pub(super) path: String,
+    /// The query's fields, or the form's.
+    pub(super) fields: Vec<(String, String)>,
+}
+
+pub(super) enum Answer {
+    Page {
+        title: String,
+        body: Markup,
+    },
+    /// A change was made: the browser goes on to a page that says so.
+    Done {
+        notice: String,
+        next: String,
+    },
+    File {
+        name: String,
+        bytes: Bytes,
+    },
+}
+
+pub(super) type Outcome = Result<Answer, Failure>;
+
+pub(super) fn page(title: impl Into<String>, body: Markup) -> Outcome {
+    Ok(Answer::Page { title: title.into(), body })
+}
+
+pub(super) fn done(notice: String, next: String) -> Outcome {
+    Ok(Answer::Done { notice, next })
+}
+
+/// The URL of a page. Names stand in the query, where a browser leaves even `..` as it is.
+pub(super) fn link(path: &str, fields: &[(&str, &str)]) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+}
+
+impl Visit {
+    /// A field as it was sent; empty if it was not.
+    pub(super) fn field(&self, name: &str) -> &str {
+        self.fields.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.fields.iter().any(|(known, _)| known == name)
+    }
+
+    /// Reads a field as the command line would read an argument. The error names the field.
+    pub(super) fn read<T>(&self, name: &str, read: impl FnOnce(&str) -> Result<T, String>) -> Result<T, Failure> {
+        read(self.field(name).trim()).map_err(|why| Failure::Usage(format!("{name}: {why}")))
+    }
+
+    /// Reads a whole number, if the field is not empty.
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
+        let number = |text: &str| text.parse().map_err(|_| format!("{text:?} is no whole number that fits here"));
+        self.read(name, |text| Some(text).filter(|text| !text.is_empty()).map(number).transpose())
+    }
+
+    pub(super) fn required_number<T: FromStr>(&self, name: &str) -> Result<T, Failure> {
+        self.number(name)?.ok_or_else(|| Failure::Usage(format!("{name}: a number is wanted")))
+    }
+
+    /// The URL of this page, with these fields changed. An empty value leaves its field out.
+    pub(super) fn with(&self, changed: &[(&str, &str)]) -> String {
+        let is_kept = |name: &str| name != "done" && changed.iter().all(|(other, _)| *other != name);
+        let kept = self.fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).filter(|it| is_kept(it.0));
+        let fields: Vec<_> = kept.chain(changed.iter().copied()).filter(|(_, value)| !value.is_empty()).collect();
+        link(&self.path, &fields)
+    }
+
+    /// Whether a name has the text that the visitor looks for.
+    pub(super) fn finder(&self) -> impl Fn(&str) -> bool + use<> {
+        let wanted = self.field("find").trim().to_lowercase();
+        move |name| wanted.is_empty() || name.to_lowercase().contains(&wanted)
+    }
+
+    /// Returns the part of a list that this page shows, and links to the others.
+    pub(super) fn part_of<'a, T>(&self, all: &'a [T]) -> (&'a [T], Markup) {
+        let last = all.len().div_ceil(ROWS).max(1);
+        let number = self.field("page").parse().unwrap_or(1).clamp(1, last);
+        let (start, end) = ((number - 1) * ROWS, all.len().min(number * ROWS));
+        let to = |number: usize| self.with(&[("page", &number.to_string())]);
+        let links = html! {
+            @if last > 1 {
+                nav.pager aria-label="Pages" {
+                    @if number > 1 { a href=(to(number - 1)) rel="prev" { "Previous" } }
+                    span { (start + 1) " to " (end) " of " (all.len()) }
+                    @if number < last { a href=(to(number + 1)) rel="next" { "Next" } }
+                }
+            }
+        };
+        (&all[start..end], links)
+    }
+
+    /// A form that changes something, if the visitor may try.
+    pub(super) fn form(&self, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
+        html! { @if self.access == Access::Full { (self.any_form(action, hidden, controls)) } }
+    }
+
+    /// The same, folded away under a title.
+    pub(super) fn folded_form(&self, title: &str, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
+        html! { @if self.access == Access::Full { details { summary { (title) } (self.any_form(action, hidden, controls)) } } }
+    }
+
+    pub(super) fn any_form(&self, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
+        html! {
+            form method="post" action=(action) {
+                input type="hidden" name="token" value=(self.session.token);
+                @for (name, value) in hidden { input type="hidden" name=(name) value=(value); }
+                (controls)
+            }
+        }
+    }
+
+    /// A form that narrows this page's list by name.
+    pub(super) fn find_form(&self, label: &str, more: &Markup) -> Markup {
+        html! {
+            form role="search" action=(self.path) {
+                label { (label) input type="search" name="find" value=(self.field("find")); }
+                (more)
+                button { "Find" }
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Names among a broker's configs that store nothing. With them a client asks for what the broker remembers of its last
+//! hour. Kafka's protocol has no request for that.
+
+use std::collections::BTreeSet;
+
+use crate::machine::topic_config::{Kind, Source};
+use crate::metrics::report::{LAG_KEY, REPORT_KEY};
+use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
+use crate::protocol::value::Text;
+use crate::server::context::Context;
+
+/// A value is a string of the protocol, which holds less than 32 KiB.
+const PIECE_BYTES: usize = 16 << 10;
+
+/// Answers the report's key, and one key of a group's lag: each with JSON, in as many entries as that takes.
+pub(super) fn describe(context: &Context, keys: &BTreeSet<Text>) -> Vec<DescribeConfigsResourceResult> {
+    let (history, mut entries) = (context.metrics.history(), Vec::new());
+    if keys.contains(&Text::from(REPORT_KEY)) {
+        let report = history.report(context.clock.now().0);
+        entries.extend(pieces(&REPORT_KEY.into(), &serde_json::to_string(&report).unwrap_or_default()));
+    }
+    if let Some((key, group)) = keys.iter().find_map(|key| Some((key, key.strip_prefix(LAG_KEY)?))) {
+        entries.extend(pieces(key, &serde_json::to_string(&history.lag(group)).unwrap_or_default()));
+    }
+    entries
+}
+
+fn pieces(key: &Text, mut json: &str) -> Vec<DescribeConfigsResourceResult> {
+    let mut entries = Vec::new();
+    while !json.is_empty() {
+        let (piece, rest) = json.split_at(json.floor_char_boundary(PIECE_BYTES));
+        entries.push(DescribeConfigsResourceResult {
+            name: key.clone(),
+            value: Some(piece.into()),
+            read_only: true,
+            config_source: Source::Default.code(),
+            config_type: Kind::String.code(),
+            ..Default::default()
+        });
+        json = rest;
+    }
+    entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_text_is_cut_between_characters() {
+        let text = "€".repeat(20_000);
+        let pieces: Vec<Text> = pieces(&"key".into(), &text).into_iter().filter_map(|entry| entry.value).collect();
+        assert!(pieces.len() == 4 && pieces.iter().all(|piece| piece.len() <= PIECE_BYTES));
+        assert_eq!(pieces.iter().map(|piece| piece.as_str()).collect::<String>(), text);
+    }
+}

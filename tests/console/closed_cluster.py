@@ -1,0 +1,122 @@
+"""The steps with a cluster that has users: what the admin sets up, and what a user with few rights then gets."""
+
+from __future__ import annotations
+
+import json
+
+from dev_cluster import PATIENCE, Dev
+from harness.table import eventually, expect
+from playwright.sync_api import expect as see
+from visitor import MARKUP, Visitor
+
+PASSWORD = "ann's pass wörd & more"
+SECRET = "only for the admin"
+
+
+def sign_in(visitor: Visitor, user: str, password: str) -> None:
+    visitor.press("Sign in", {"User": user, "Password": password})
+    see(visitor.page.get_by_role("button", name=f"Sign out {user}")).to_be_visible()
+
+
+def nothing_is_shown_before_signing_in(visitor: Visitor, dev: Dev) -> None:
+    assert dev.login is not None
+    for topic, value in (("news", "for all"), ("salaries", SECRET)):
+        dev.ottla("topic", "create", topic, "--partitions", "3")
+        dev.ottla("produce", topic, typed=value + "\n")
+    for path in ("/", "/topics", "/messages"):
+        expect(f"the status of {path}", visitor.open(path, topic="salaries"), 403)
+        see(visitor.page.get_by_role("heading", level=1)).to_have_text("Sign in")
+    visitor.refused("Sign in", "refused this login", {"User": "admin", "Password": "wrong"})
+    visitor.inspect("sign-in")
+    sign_in(visitor, "admin", dev.login.password)
+    visitor.sees(SECRET)
+    visitor.follow("Overview")
+    visitor.sees("The cluster is healthy: 3 brokers")
+    expect("cells that a broker has not told", [row for row in visitor.rows("Brokers") if "?" in row], [])
+
+
+def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
+    visitor.follow("Users")
+    for user in ("ann", MARKUP):
+        form = visitor.unfold("Create a user, or change a password")
+        visitor.press("Set the password", {"User": user, "Password": PASSWORD}, form)
+    expect("the users", [row[0] for row in visitor.rows("Users")], [MARKUP, "ann"])
+    visitor.inspect("users")
+    visitor.follow("Rights")
+    for user, name in (("ann", "news"), (MARKUP, MARKUP)):
+        fields = {"User": user, "Operation": "Read", "On": "Topic" if user == "ann" else "Group", "Its name": name}
+        visitor.press("Add", fields, visitor.unfold("Add an ACL"))
+    shown = sorted(row[:5] for row in visitor.rows("ACLs"))
+    expect(
+        "the ACLs",
+        shown,
+        [[f"User:{MARKUP}", "Allow", "Read", "Group", MARKUP], ["User:ann", "Allow", "Read", "Topic", "news"]],
+    )
+    visitor.inspect("rights")
+    visitor.press("Delete", within=visitor.row("ACLs", "planted"))
+    expect("the ACLs left", [row[0] for row in visitor.rows("ACLs")], ["User:ann"])
+    visitor.follow("Quotas")
+    fields = {"User": "ann", "Client id": MARKUP, "Quota": "consumer_byte_rate", "Each second": "5000000"}
+    visitor.press("Set", fields, visitor.unfold("Set a quota"))
+    expect("the quotas", [row[:4] for row in visitor.rows("Quotas")], [["ann", MARKUP, "", "consumer_byte_rate"]])
+    visitor.inspect("quotas")
+    eventually(
+        "the command has the quota", lambda: "5000000" in dev.ottla("quota", "list", "--format", "json"), True, PATIENCE
+    )
+    visitor.press("Delete")
+    visitor.sees("No quota is there")
+    eventually(
+        "the command's quotas",
+        lambda: json.loads(dev.ottla("quota", "list", "--format", "json"))["quotas"],
+        [],
+        PATIENCE,
+    )
+
+
+def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
+    with visitor.another() as ann:
+        # She comes by a link to a page that she may not see, and is signed in all the same.
+        ann.open("/users")
+        sign_in(ann, "ann", PASSWORD)
+        ann.sees("ottla acl why")
+        ann.follow("Slow requests")
+        ann.sees("need the right DescribeConfigs on the cluster")
+        for section in ("Overview", "Groups", "Partitions", "Transactions", "Topics"):
+            ann.follow(section)
+            ann.draw(f"ann-{section.lower()}")
+            expect(f"{section} names the other topic", "salaries" in ann.page.content(), False)
+        expect("her topics", [row[0] for row in ann.rows("Topics")], ["news"])
+        ann.refused("Create", "acl why", {"Name": "hers"}, ann.unfold("Create a topic"))
+        ann.follow("news")
+        ann.refused("Delete", "acl why", {"Type its name": "news"}, ann.unfold("Delete this topic"))
+        ann.follow("Messages")
+        expect("the values", [row[4] for row in ann.rows("Messages")], ["for all"])
+        for path in ("/messages", "/topic", "/topic/configs", "/users", "/acls", "/quotas"):
+            expect(f"the status of {path}", ann.open(path, topic="salaries"), 403)
+            expect(f"{path} has the secret", SECRET in ann.page.content(), False)
+        ann.draw("ann-refused")
+        ann.follow("Topics", "news", "Produce")
+        ann.refused("Produce", "acl why", {"Value": "from ann", "Partition": "0"})
+        visitor.follow("Rights")
+        visitor.press("Add", {"User": "ann", "Operation": "Write", "Its name": "news"}, visitor.unfold("Add an ACL"))
+        for address in dev.addresses.values():
+            eventually(
+                "a broker has the right",
+                lambda it=address: "Write" in dev.ottla("acl", "list", "--brokers", it),
+                True,
+                PATIENCE,
+            )
+        ann.press("Produce")
+        expect("the values", [row[4] for row in ann.rows("Messages")], ["from ann", "for all"])
+        ann.press("Sign out ann")
+        expect("the status after signing out", ann.open("/messages", topic="news"), 403)
+        visitor.follow("Users")
+        visitor.press("Delete", {"User": "ann"}, visitor.unfold("Delete a user"))
+        ann.refused("Sign in", "refused this login", {"User": "ann", "Password": PASSWORD})
+
+
+STEPS = [
+    nothing_is_shown_before_signing_in,
+    the_admin_makes_users_rights_and_quotas,
+    a_user_sees_and_does_only_what_she_may,
+]
