@@ -11,6 +11,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Self
 
 from confluent_kafka import Consumer, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -28,7 +29,7 @@ class Dev:
         self.command = ["ottla", "dev", "--port", str(port), *flags]
         self.cleanup = contextlib.ExitStack()
 
-    def __enter__(self) -> Dev:
+    def __enter__(self) -> Self:
         with contextlib.ExitStack() as self.cleanup:
             self.home = Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ottla-console-")))
             (self.home / "ottla").symlink_to(ottla_binary().resolve())
@@ -81,7 +82,7 @@ class Dev:
 
     def ottla(self, *arguments: str, typed: str = "") -> str:
         done = subprocess.run(
-            ["ottla", *arguments], input=typed, capture_output=True, text=True, env=self.environment, timeout=PATIENCE
+            ["ottla", *arguments], input=typed, capture_output=True, text=True, env=self.environment, timeout=PATIENCE, check=False
         )
         if done.returncode != 0:
             raise RuntimeError(f"ottla {' '.join(arguments)}: {done.stderr[-2000:]}")

@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 from urllib.parse import urlencode
 
 from dev_cluster import PATIENCE, Dev
@@ -71,7 +72,7 @@ class Visitor:
         self.page.on("pageerror", lambda error: self.wrongs.append(f"a script failed: {error}"))
         self.page.on("dialog", lambda dialog: (self.wrongs.append("a planted script ran"), dialog.dismiss()))
 
-    def __enter__(self) -> Visitor:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, failure: object, *_: object) -> None:

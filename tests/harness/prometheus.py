@@ -12,7 +12,7 @@ import urllib.parse
 import urllib.request
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from . import programs
 from .table import eventually
@@ -59,7 +59,7 @@ class Prometheus:
         config = {"global": times, "rule_files": ["alerts.yml"], "scrape_configs": scrapes}
         (home / "prometheus.yml").write_text(json.dumps(config))
 
-    def __enter__(self) -> Prometheus:
+    def __enter__(self) -> Self:
         command = [program("prometheus"), "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
         with open(self.home / "log", "w") as log:
             self.process = subprocess.Popen(

@@ -27,7 +27,7 @@ def environment() -> dict[str, str]:
 
 
 def attempt_command(*command: Word, stdin: str = "", seconds: float = 600) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, input=stdin, capture_output=True, text=True, env=environment(), timeout=seconds)
+    return subprocess.run(command, input=stdin, capture_output=True, text=True, env=environment(), timeout=seconds, check=False)
 
 
 def run(*command: Word, stdin: str = "", seconds: float = 600) -> str:
