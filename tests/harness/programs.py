@@ -67,9 +67,11 @@ def apt(package: str, program: str) -> str:
         sudo = [] if os.geteuid() == 0 else ["sudo", "-n"]
         environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
         install = [*sudo, "apt-get", "install", "-y", "--no-install-recommends", package]
-        if subprocess.run(install, stdout=sys.stderr, env=environment).returncode != 0:
-            loud(*sudo, "apt-get", "update")
-            subprocess.run(install, check=True, stdout=sys.stderr, env=environment)
+        # apt-get fails at once if another one runs.
+        with locked("apt"):
+            if subprocess.run(install, check=False, stdout=sys.stderr, env=environment).returncode != 0:
+                loud(*sudo, "apt-get", "update")
+                subprocess.run(install, check=True, stdout=sys.stderr, env=environment)
     found = shutil.which(program)
     if found is None:
         raise FileNotFoundError(f"the package {package} brought no program {program}")

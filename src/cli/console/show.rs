@@ -63,7 +63,7 @@ pub(super) fn time(ms: i64) -> String {
     format!("{year}-{:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03}", u8::from(month), ms % 1000)
 }
 
-/// Reads a position as the commands do, or a time as [`time`] shows it, of which the end may be left out.
+/// Reads a position as the commands do, or a time as [`time()`] shows it, of which the end may be left out.
 pub(super) fn position(text: &str) -> Result<Position, String> {
     let wanted =
         || format!("{text:?} is none of start, end, an offset, +N, -N, or a time in UTC like 2026-01-31 14:00");
