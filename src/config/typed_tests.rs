@@ -51,6 +51,7 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("limits.frame_seconds", false, false),
     ("limits.producer_idle_seconds", false, false),
     ("limits.scrub_bytes_per_second", true, false),
+    ("admin.otlp_seconds", false, false),
     ("security.session_seconds", true, false),
     ("oauth.clock_skew_seconds", true, false),
     ("audit.sample", true, false),
