@@ -89,21 +89,7 @@ impl Kit {
     }
 
     pub(super) fn checkpoint_at(&self, index: u64, log_start: i64, roll: bool) -> Checkpoint {
-        let point = self.log.point_at(RaftIndex(index)).expect("the entry is there");
-        let checkpoint = Checkpoint {
-            id: point.id,
-            membership: Bytes::from_static(b"members"),
-            next_offset: point.next_offset,
-            log_start: Offset(log_start),
-            epochs: point.epochs,
-            machine: Bytes::from_static(b"machine"),
-            place: Some(point.place),
-            roll,
-        };
-        self.log
-            .put_checkpoint(checkpoint.clone(), Box::new(|result| result.expect("the disk works")))
-            .expect("flushed");
-        checkpoint
+        checkpoint_at(&self.log, index, log_start, roll)
     }
 
     /// Reads as Fetch does, and warms what is cold.
@@ -186,4 +172,21 @@ pub(super) fn assert_golden(name: &str, bytes: &[u8]) {
         std::fs::write(&path, &text).expect("writable");
     }
     assert_eq!(text, std::fs::read_to_string(&path).unwrap_or_default(), "{path}");
+}
+
+/// Stores a checkpoint at an entry that is flushed.
+pub(super) fn checkpoint_at(log: &Log, index: u64, log_start: i64, roll: bool) -> Checkpoint {
+    let point = log.point_at(RaftIndex(index)).expect("the entry is there");
+    let checkpoint = Checkpoint {
+        id: point.id,
+        membership: Bytes::from_static(b"members"),
+        next_offset: point.next_offset,
+        log_start: Offset(log_start),
+        epochs: point.epochs,
+        machine: Bytes::from_static(b"machine"),
+        place: Some(point.place),
+        roll,
+    };
+    log.put_checkpoint(checkpoint.clone(), Box::new(|result| result.expect("the disk works"))).expect("flushed");
+    checkpoint
 }

@@ -206,12 +206,16 @@ impl Log {
         if segments.is_empty() {
             return;
         }
+        let has_new_names = {
+            let shared = self.shared();
+            shared.files_created > shared.files_created_synced
+        };
         let (disk, dir, background) = (Arc::clone(&self.disk), self.dir.clone(), Arc::clone(&self.background));
         let (failed, doomed) = (Arc::clone(&self.failed), Arc::clone(&self.to_remove));
         self.journal.sync(Box::new(move |synced| match synced {
             Ok(()) => {
                 let from = Arc::clone(&disk);
-                background.later(&disk, move || match remove_all(from.as_ref(), &dir, &segments) {
+                background.later(&disk, move || match remove_all(from.as_ref(), &dir, &segments, has_new_names) {
                     Ok(()) => {}
                     Err(NotRemoved::Yet) => put_back(&doomed, segments),
                     Err(NotRemoved::Unsynced) => failed.store(true, Ordering::Release),
@@ -263,7 +267,12 @@ enum NotRemoved {
 }
 
 /// Removes files, oldest first. After a power cut, only the beginning of the log can then be missing.
-fn remove_all(disk: &dyn Disk, dir: &str, segments: &[Arc<Segment>]) -> Result<(), NotRemoved> {
+fn remove_all(disk: &dyn Disk, dir: &str, segments: &[Arc<Segment>], has_new_names: bool) -> Result<(), NotRemoved> {
+    // The write-ahead log lets go of a removed segment at once. If a power cut brings that back without its end, a
+    // start must find the file behind it.
+    if has_new_names {
+        disk.sync_dir(dir).map_err(|_| NotRemoved::Unsynced)?;
+    }
     for segment in segments {
         segment.remove(disk).map_err(|_| NotRemoved::Yet)?;
     }

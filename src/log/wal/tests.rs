@@ -8,9 +8,11 @@ use super::test_kit::Step::{Append, Drain, Recycle, Roll, Truncate, Write};
 use super::test_kit::{ALL, Model, Outcome, Process, TINY_FILE_BYTES, contents, count, partition};
 use super::{FILES, Wal};
 use crate::flaws::Flaws;
+use crate::ids::Offset;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
-use crate::log::test_kit::{assert_golden, batch, stamped};
+use crate::log::name::directory;
+use crate::log::test_kit::{assert_golden, batch, checkpoint_at, stamped};
 
 /// Logs whose files are synced, so that their next flushes are small.
 fn begun() -> Outcome<(Process, Model)> {
@@ -197,5 +199,26 @@ fn a_replay_creates_no_file_and_overwrites_no_other_entry() -> Outcome {
     assert_eq!(Process::start(&disk, &mut model)?.replayed.damage.len(), 1);
     assert_eq!(contents(&disk, &other)?, before);
     assert!(disk.open(&gone, Open::ReadOnly).is_err());
+    Ok(())
+}
+
+#[test]
+fn a_deleted_segment_that_a_power_cut_brings_back_is_not_taken_for_a_loss() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(&[0])], &mut model)?;
+    let (log, disk) = (&process.logs[0], process.disk.clone());
+    let old = log.active().expect("it has entries").path();
+    log.roll()?;
+    let checkpoint = checkpoint_at(log, 1, 2, true);
+    disk.run_all();
+    // The power goes before the removal is durable.
+    disk.skip_syncs(move |disk, path| path == directory(partition(0)) && disk.open(&old, Open::ReadOnly).is_err());
+    log.purge(checkpoint.id)?;
+    assert_eq!(log.delete_before(Offset(2)).segments, 1);
+    disk.run_all();
+    process.run(&[Recycle, Drain], &mut model)?;
+    let process = Process::start(&process.lose_unsynced(), &mut model)?;
+    assert!(!process.recovered[0].forgotten, "{:?}", process.recovered[0]);
+    assert_eq!(process.logs[0].state().last, Some(checkpoint.id));
     Ok(())
 }
