@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 
 use super::applier::decode_stored_membership;
 use super::core::{Core, Metrics, Raft, Stopped};
 use super::reserve::{Purpose, reserve};
+use super::settings::VOTE_TIMEOUT;
 use super::shared_machine::SharedMachine;
 use super::transport::ReplicaHandle;
 use super::transport::groups::{Answers, Behind, ReplicaState};
@@ -126,7 +128,11 @@ impl ReplicaHandle for GroupMember {
         let leader = self.leader_that_is_over(over);
         let stood = self.on_core(move |raft| async move {
             self.give_up(&raft, leader).await?;
-            raft.trigger().elect(true).await
+            let before = raft.metrics().borrow_watched().vote;
+            raft.trigger().elect(true).await?;
+            // Its metrics do not show a pre-vote. The core is held, so that it does not rest before the answers come.
+            drop(raft.wait(Some(VOTE_TIMEOUT)).metrics(|now| now.vote != before, "the pre-vote is over").await);
+            Ok(())
         });
         // Fails only if the core has stopped.
         Box::pin(stood.map(drop))

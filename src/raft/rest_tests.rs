@@ -145,3 +145,15 @@ async fn resting_followers_replace_a_leader_that_is_cut_off_and_it_commits_nothi
     cluster.heal();
     cluster.until("the old leader follows", |cluster| cluster.entries(1) == cluster.entries(leader)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_does_not_rest_while_answers_to_its_pre_vote_may_come() {
+    let (cluster, _) = written(3, 1).await;
+    rest_all(&cluster).await;
+    let member = cluster.node(2).groups().here(ID).expect("it is open");
+    let stood = tokio::spawn(async move { member.elect(None).await });
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    assert!(!try_rest(&cluster, 2).await);
+    stood.await.expect("it ends");
+    assert!(try_rest(&cluster, 2).await);
+}

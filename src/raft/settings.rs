@@ -14,6 +14,8 @@ const CORE_QUEUE: u64 = 1024;
 /// the failure detector decides (`ReplicaHandle::vote`). For this long after a majority has answered, a leader's core
 /// takes proposals: longer than a slow disk's syncs.
 const CORE_LEASE: Duration = Duration::from_secs(1);
+/// How long a candidate waits for a vote. openraft has one time for both.
+pub(super) const VOTE_TIMEOUT: Duration = CORE_LEASE;
 /// A leader that no majority has answered for this long asks again before it proposes: earlier than [`CORE_LEASE`].
 pub(super) const RENEW_AFTER: Duration = Duration::from_millis(700);
 /// How long openraft waits for the answer to a heartbeat. It sends none by itself.
@@ -40,7 +42,7 @@ pub(super) fn raft_config(id: PartitionId, restores_leader: bool) -> Config {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: 0,
         purge_batch_size: 1,
-        // The log store limits requests. So a probe reaches to the log's end, and may be answered with that.
+        // The log store limits requests.
         max_payload_entries: u64::MAX / 2,
         max_append_entries: Some(4096),
         api_channel_size: Some(CORE_QUEUE),
