@@ -20,8 +20,6 @@ pub(super) const TOGETHER: Duration = Duration::from_millis(10);
 /// A follower that has restarted is sent this many heartbeats, this far apart: it opens its groups one after the other.
 pub(super) const TELL_TIMES: u32 = 3;
 pub(super) const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// In how many groups this broker stands at one look: their votes should be answered before it asks for more.
-pub(super) const ELECTIONS_AT_ONCE: usize = 16;
 
 /// How long the other voters leave a new group to its preferred leader, while they hear that broker, for each group that
 /// was made with it. Rivals would slow all of them down.
@@ -45,7 +43,11 @@ pub(super) struct Group {
     /// The brokers that should lead it, the preferred leader first. Only a preference.
     order: Vec<BrokerId>,
     /// While no broker claims the group: when this one stands for election, and how often it has.
-    stands: Option<(Duration, u32)>,
+    pub(super) stands: Option<(Duration, u32)>,
+    /// Until when its last election counts as open, if no broker claims the group before.
+    pub(super) open_until: Duration,
+    /// Until when it counts as written to by clients.
+    pub(super) busy_until: Duration,
     /// How many groups were made together with it, if it is new.
     made_with: u32,
     /// Votes that the replica here may have given and its core does not report yet: earlier claims are refused.
@@ -71,6 +73,10 @@ impl Group {
         let turn = usize::try_from(id.partition.0).unwrap_or(0) % able.len().max(1);
         let order = wished.iter().chain(able.iter().cycle().skip(turn).take(able.len()));
         u32::try_from(order.take_while(|broker| **broker != me).count()).expect("voters are few")
+    }
+
+    pub(super) fn has_majority(&self, counts: impl Fn(BrokerId) -> bool) -> bool {
+        self.voters.iter().all(|set| set.iter().filter(|broker| counts(**broker)).count() * 2 > set.len())
     }
 
     pub(super) fn voted(&self) -> Option<Term> {
@@ -99,7 +105,7 @@ pub struct Liveness {
     /// Groups whose claims have changed since they were last looked at.
     pub(super) changed: BTreeSet<PartitionId>,
     /// Groups of this broker without a leader.
-    orphans: BTreeSet<PartitionId>,
+    pub(super) orphans: BTreeSet<PartitionId>,
     /// Groups led here with a follower that has restarted: when its next heartbeat is due, and how many it was sent.
     pub(super) tell: BTreeMap<PartitionId, (Duration, u32)>,
     /// The latest term in which each group was heard to have a leader: clients are not sent back to an earlier leader.
@@ -168,7 +174,8 @@ impl Liveness {
     ) {
         self.changes += 1;
         let votes = voted.map(|term| Vote { term, candidate: self.me }).into_iter().collect();
-        self.groups.insert(group, Group { voters, order, stands: None, made_with: 0, votes });
+        let (open_until, busy_until) = (Duration::ZERO, Duration::ZERO);
+        self.groups.insert(group, Group { voters, order, stands: None, open_until, busy_until, made_with: 0, votes });
         self.orphans.remove(&group);
         self.changed.insert(group);
     }
@@ -421,10 +428,9 @@ impl Liveness {
         if state.voted().is_some_and(|voted| voted > term) || self.peers.values().any(is_later) {
             return false;
         }
-        let agrees = |broker: &BrokerId| {
-            *broker == self.me || self.peers.get(broker).is_some_and(|peer| peer.gives_lease(group, version, now))
-        };
-        state.voters.iter().all(|set| set.iter().filter(|broker| agrees(broker)).count() * 2 > set.len())
+        state.has_majority(|broker| {
+            broker == self.me || self.peers.get(&broker).is_some_and(|peer| peer.gives_lease(group, version, now))
+        })
     }
 
     /// Looks at the time, and returns what has to be done. `draw` returns a random number below its argument.
@@ -459,19 +465,7 @@ impl Liveness {
                 self.groups.get_mut(&group).expect("looked up above").stands = Some((first, 0));
             }
         }
-        let stands = |group: &PartitionId| {
-            let state = &self.groups[group];
-            let (at, times) = state.stands.filter(|(at, _)| state.has_voter(self.me) && *at <= now)?;
-            Some((at, times, *group))
-        };
-        let mut standing: Vec<(Duration, u32, PartitionId)> = self.orphans.iter().filter_map(stands).collect();
-        standing.sort_unstable();
-        for (_, times, group) in standing.into_iter().take(ELECTIONS_AT_ONCE) {
-            out.push(Due::Elect(group));
-            let wait = RETRY * 2u32.pow(times.saturating_sub(1).min(RETRY_DOUBLINGS_MAX));
-            let again = now + wait + self.waits(group) + jitter(RETRY / 2, draw);
-            self.groups.get_mut(&group).expect("it is an orphan").stands = Some((again, times + 1));
-        }
+        out.extend(self.stand(now, draw).into_iter().map(Due::Elect));
         out
     }
 
@@ -500,7 +494,7 @@ impl Liveness {
     }
 
     /// How much later than the first voter this broker stands.
-    fn waits(&self, group: PartitionId) -> Duration {
+    pub(super) fn waits(&self, group: PartitionId) -> Duration {
         let rank = self.groups.get(&group).map_or(0, |state| {
             state.rank(group, self.me, |broker| self.peers.get(&broker).is_some_and(Peer::is_heard))
         });

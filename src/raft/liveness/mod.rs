@@ -19,6 +19,7 @@
 
 mod claims;
 mod detector;
+mod elections;
 mod lease_inputs;
 mod messages;
 mod peer;
@@ -34,6 +35,7 @@ mod votes_tests;
 
 pub use claims::Claims;
 pub use detector::{Due, Liveness, Stand};
+pub(crate) use elections::BUSY_FOR;
 pub use lease_inputs::LeaseInputs;
 pub use messages::{Ack, Beat, Lagging};
 pub use peer::Reached;

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use super::tests::{FOLLOWS, Three, group, ms};
 
 use super::detector::RETRY;
+use super::elections::{ELECTIONS_OPEN_MAX, OPEN_FOR};
 use super::*;
-use crate::ids::{BrokerId, Term};
+use crate::ids::{BrokerId, PartitionId, Term};
 
 #[test]
 fn a_leader_that_starts_again_is_replaced_at_once() {
@@ -161,4 +162,56 @@ fn who_stood_still_itself_hears_the_others_before_it_suspects_them() {
     assert!(at > three.now && at <= three.now + BEAT_EVERY, "{at:?}");
     woken.due(at, &mut |_| 0);
     assert!(!woken.is_alive(BrokerId(1)), "it has had its time");
+}
+
+/// Broker 1 with so many groups that lack a leader, and no rival that would stand before it.
+fn with_orphans(count: i32) -> Three {
+    let mut three = Three::new();
+    three.run(ms(1000), &[0, 1, 2]);
+    let voters = vec![BTreeSet::from([1, 2, 3].map(BrokerId))];
+    (0..count).for_each(|number| three.brokers[0].open(group(number), voters.clone(), vec![BrokerId(1)], None));
+    three
+}
+
+#[test]
+fn a_broker_stands_in_more_groups_only_as_elections_are_won_or_have_been_open_for_long() {
+    let mut three = with_orphans(1000);
+    three.run(OPEN_FOR - ms(100), &[0, 1, 2]);
+    assert_eq!(three.elections().len(), ELECTIONS_OPEN_MAX / 2);
+    (0..10).for_each(|number| three.brokers[0].claim(group(number), Term(1)));
+    three.run(ms(50), &[0, 1, 2]);
+    assert_eq!(three.elections().len(), 10);
+    three.run(OPEN_FOR, &[0, 1, 2]);
+    assert!(three.elections().len() >= ELECTIONS_OPEN_MAX / 2, "refused elections hold up no other for ever");
+}
+
+#[test]
+fn groups_that_clients_write_to_are_elected_first_and_find_room() {
+    let mut three = with_orphans(1000);
+    let due = |three: &mut Three| three.brokers[0].due(three.now, &mut |_| 0);
+    three.brokers[0].note_records(group(999), three.now);
+    assert_eq!(due(&mut three)[..2], [Due::Elect(group(999)), Due::Elect(group(0))]);
+    while !due(&mut three).is_empty() {}
+    three.brokers[0].note_records(group(998), three.now);
+    assert_eq!(due(&mut three), [Due::Elect(group(998))]);
+}
+
+#[test]
+fn the_controllers_election_waits_for_no_other() {
+    let mut three = with_orphans(1000);
+    three.run(ms(200), &[0, 1, 2]);
+    three.elections();
+    let voters = vec![BTreeSet::from([1, 2, 3].map(BrokerId))];
+    three.brokers[0].open(PartitionId::CONTROLLER, voters, vec![BrokerId(1)], None);
+    three.run(ms(50), &[0, 1, 2]);
+    assert_eq!(three.elections(), [0]);
+}
+
+#[test]
+fn elections_that_no_majority_hears_take_no_room() {
+    let mut three = with_orphans(0);
+    let voters = vec![BTreeSet::from([1, 4, 5].map(BrokerId))];
+    (0..300).for_each(|number| three.brokers[0].open(group(number), voters.clone(), Vec::new(), None));
+    three.run(ms(300), &[0, 1, 2]);
+    assert!(three.elections().len() >= 300);
 }

@@ -12,6 +12,12 @@ impl Node {
         let is_over = self.liveness().core_lease_ended(group, standing.term, standing.voted_for.broker, now);
         is_over.then_some(standing.term)
     }
+
+    /// Notes that a leader has sent clients' records: if it fails, this group is elected before quiet ones.
+    pub(crate) fn note_records(&self, group: PartitionId) {
+        let now = self.now();
+        self.liveness().note_records(group, now);
+    }
 }
 
 impl VotePolicy for Node {

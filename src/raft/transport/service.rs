@@ -23,6 +23,7 @@ use crate::flaws::Flaw;
 use crate::ids::{BrokerId, Incarnation, Offset, PartitionId, ReplicaId, Term};
 use crate::log::{Checkpoint, LogError};
 use crate::protocol::batch::crc32c;
+use crate::raft::liveness::BUSY_FOR;
 use crate::raft::node::Node;
 use crate::raft::reserve::Purpose;
 use crate::raft::types::{AppendRequest, TypeConfig, encode_vote};
@@ -258,6 +259,9 @@ struct Open {
     requests: mpsc::UnboundedSender<Received>,
     /// Set when the session ends: the core gets nothing more of what is queued.
     is_over: Arc<AtomicBool>,
+    group: PartitionId,
+    /// When the failure detector was last told of records. That takes its lock, so not each request does it.
+    noted: Option<Instant>,
 }
 
 impl Drop for Open {
@@ -350,6 +354,7 @@ impl Incoming {
     }
 
     async fn open(&mut self, session: u64, target: proto::Target) -> Result<(), (Reason, String)> {
+        let group = wire::target(Some(target.clone())).map_err(|error| (Reason::Malformed, error.to_string()))?.group;
         let member = self.service.member(Some(target))?;
         let (requests, queue) = mpsc::unbounded_channel();
         let (is_over, under_way, tell) = (Arc::<AtomicBool>::default(), Arc::default(), self.tell.clone());
@@ -367,15 +372,19 @@ impl Incoming {
         });
         let answers = member.append(admitted.boxed()).await;
         tokio::spawn(answer(session, answers, under_way, self.tell.clone()));
-        self.sessions.insert(session, Open { requests, is_over });
+        self.sessions.insert(session, Open { requests, is_over, group, noted: None });
         Ok(())
     }
 
     fn hand_on(&mut self, frame: proto::AppendFrame) -> Result<(), (Reason, String)> {
         // A frame that was on its way when its session ended.
-        let Some(open) = self.sessions.get(&frame.session) else { return Ok(()) };
+        let Some(open) = self.sessions.get_mut(&frame.session) else { return Ok(()) };
         let bytes = u64::try_from(wire::size_bytes(&frame)).expect("a length fits");
         let has_records = wire::has_records(&frame);
+        if has_records && open.noted.is_none_or(|at| at.elapsed() > BUSY_FOR / 4) {
+            open.noted = Some(Instant::now());
+            self.service.node.note_records(open.group);
+        }
         let request = wire::append(frame).map_err(|error| (Reason::Malformed, error.to_string()))?;
         // A core that has stopped says so in its answers.
         drop(open.requests.send(Received { request, bytes, has_records }));
