@@ -1,4 +1,4 @@
-//! Finds the broker that coordinates a group or a transactional id.
+//! Finds the broker that coordinates a group or a transactional id, and follows a group's coordinator when it moves.
 
 use tokio::time::{Instant, sleep};
 
@@ -7,9 +7,13 @@ use super::error::ClientError;
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::FindCoordinatorRequest;
+use crate::protocol::wire::Request;
 
 /// The first version of FindCoordinator that asks for several keys (KIP-699).
 const BATCHED_FROM: i16 = 4;
+/// What a coordinator answers while it starts or moves.
+const MOVING: [ErrorCode; 3] =
+    [ErrorCode::NOT_COORDINATOR, ErrorCode::COORDINATOR_NOT_AVAILABLE, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS];
 
 /// What is coordinated, by its number in the protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,6 +29,28 @@ impl Client {
     /// If no answer came, or there is no coordinator within the client's timeout.
     pub async fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
         self.find_coordinator(KeyType::Group, group).await
+    }
+
+    /// Asks a group's coordinator, and asks again while `code` says that it starts or moves. `coordinator` follows it.
+    ///
+    /// # Errors
+    /// If no answer came. After the client's timeout, the last answer is returned as it is.
+    pub(in crate::cli) async fn ask_coordinator<R: Request>(
+        &mut self,
+        group: &str,
+        coordinator: &mut i32,
+        request: &R,
+        code: fn(&R::Response) -> Option<ErrorCode>,
+    ) -> Result<R::Response, ClientError> {
+        let deadline = Instant::now() + self.timeout();
+        loop {
+            let response = self.ask_broker(*coordinator, request).await?;
+            if code(&response).is_none_or(|code| !MOVING.contains(&code)) || Instant::now() >= deadline {
+                return Ok(response);
+            }
+            sleep(RETRY_PAUSE).await;
+            *coordinator = self.coordinator(group).await?;
+        }
     }
 
     pub(super) async fn find_coordinator(&mut self, kind: KeyType, key: &str) -> Result<i32, ClientError> {
@@ -43,9 +69,7 @@ impl Client {
                 Some(found) => (found.error_code, found.node_id, found.error_message),
                 None => (response.error_code, response.node_id, response.error_message),
             };
-            let may_pass =
-                [ErrorCode::COORDINATOR_NOT_AVAILABLE, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS].contains(&code);
-            if may_pass && Instant::now() < deadline {
+            if MOVING.contains(&code) && Instant::now() < deadline {
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
@@ -66,3 +90,7 @@ impl Client {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "coordinator_tests.rs"]
+mod tests;

@@ -6,7 +6,7 @@ use crate::cli::connect::{Connect, Failure, Format, print_json};
 use crate::cli::topic::outcome::{Outcome, check};
 use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::DeleteGroupsRequest;
+use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 /// Delete groups that have no members, with their offsets.
 #[derive(Debug, clap::Args)]
@@ -29,10 +29,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
     for name in &args.groups {
-        let coordinator = client.coordinator(name).await?;
+        let mut coordinator = client.coordinator(name).await?;
         let request = DeleteGroupsRequest { groups_names: vec![name.as_str().into()] };
-        let response = client.ask_broker(coordinator, &request).await?;
-        let code = response.results.first().map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |result| result.error_code);
+        let code_of = |response: &DeleteGroupsResponse| Some(response.results.first()?.error_code);
+        let response = client.ask_coordinator(name, &mut coordinator, &request, code_of).await?;
+        let code = code_of(&response).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         values.push(json!({"group": name, "deleted": !code.is_error(), "error": code.is_error().then(|| code.name())}));
         let is_fine = args.if_exists && code == ErrorCode::GROUP_ID_NOT_FOUND;
         if code == ErrorCode::GROUP_ID_NOT_FOUND && !is_fine && args.groups.len() == 1 {

@@ -47,9 +47,9 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         OffsetDeleteRequestTopic { name: name.as_str().into(), partitions: partitions.collect() }
     };
     let topics = args.topics.iter().map(topic).collect();
-    let coordinator = client.coordinator(&args.group).await?;
+    let mut coordinator = client.coordinator(&args.group).await?;
     let request = OffsetDeleteRequest { group_id: args.group.as_str().into(), topics };
-    let response = client.ask_broker(coordinator, &request).await?;
+    let response = client.ask_coordinator(&args.group, &mut coordinator, &request, |it| Some(it.error_code)).await?;
     match response.error_code {
         ErrorCode::GROUP_ID_NOT_FOUND => return Err(Failure::NoGroup(args.group.clone())),
         code if code.is_error() => {

@@ -172,12 +172,12 @@ impl Assignment {
 /// # Errors
 /// [`Failure::NoGroup`] if there is none of that name.
 pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result<Group, Failure> {
-    let coordinator = client.coordinator(name).await?;
+    let mut coordinator = client.coordinator(name).await?;
     // Brokers before Kafka 3.7 lack this API, and later ones may have it switched off.
     if client.broker(coordinator).await?.version(ApiKey::ConsumerGroupDescribe).is_ok() {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
-        let response = client.ask_broker(coordinator, &request).await?;
-        let found = response.groups.into_iter().next().ok_or_else(|| unnamed(name))?;
+        let asked = client.ask_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
+        let found = asked.await?.groups.into_iter().next().ok_or_else(|| unnamed(name))?;
         let refused = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&found.error_code);
         if !refused {
             check(name, found.error_code, found.error_message.as_deref())?;
@@ -185,8 +185,8 @@ pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result
         }
     }
     let request = DescribeGroupsRequest { groups: vec![name.into()], ..DescribeGroupsRequest::default() };
-    let response = client.ask_broker(coordinator, &request).await?;
-    let found = response.groups.into_iter().next().ok_or_else(|| unnamed(name))?;
+    let asked = client.ask_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
+    let found = asked.await?.groups.into_iter().next().ok_or_else(|| unnamed(name))?;
     if is_missing(&found) {
         return Err(Failure::NoGroup(name.to_owned()));
     }

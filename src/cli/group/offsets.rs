@@ -12,7 +12,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use crate::protocol::messages::offset_fetch::OffsetFetchRequestGroup;
-use crate::protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
+use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse};
 
 /// The first version of OffsetFetch that asks for several groups (KIP-709).
 const GROUPS_FROM: i16 = 8;
@@ -66,7 +66,7 @@ pub(in crate::cli) async fn commits(
     client: &mut Client,
     group: &str,
 ) -> Result<BTreeMap<Partition, (i64, String)>, ClientError> {
-    let coordinator = client.coordinator(group).await?;
+    let mut coordinator = client.coordinator(group).await?;
     let version = client.broker(coordinator).await?.version(ApiKey::OffsetFetch)?;
     let require_stable = client.reads_committed() && version >= STABLE_FROM;
     let mut request = OffsetFetchRequest { require_stable, ..OffsetFetchRequest::default() };
@@ -76,7 +76,8 @@ pub(in crate::cli) async fn commits(
     } else {
         (request.group_id, request.topics) = (group.into(), None);
     }
-    let response = client.ask_broker(coordinator, &request).await?;
+    let code_of = |it: &OffsetFetchResponse| Some(it.groups.first().map_or(it.error_code, |group| group.error_code));
+    let response = client.ask_coordinator(group, &mut coordinator, &request, code_of).await?;
     let refused = |code| ClientError::Refused { what: format!("OffsetFetch of group {group}"), code, message: None };
     let codes = response.groups.iter().map(|group| group.error_code).chain([response.error_code]);
     let of_one = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
@@ -185,7 +186,7 @@ pub(in crate::cli) async fn commit_with_metadata(
     group: &str,
     offsets: &BTreeMap<Partition, (i64, String)>,
 ) -> Result<(), Failure> {
-    let coordinator = client.coordinator(group).await?;
+    let mut coordinator = client.coordinator(group).await?;
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     for ((topic, partition), (offset, metadata)) in offsets {
         topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
@@ -205,7 +206,10 @@ pub(in crate::cli) async fn commit_with_metadata(
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
     };
-    let response = client.ask_broker(coordinator, &request).await?;
+    let code_of = |it: &OffsetCommitResponse| {
+        it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).find(|code| code.is_error())
+    };
+    let response = client.ask_coordinator(group, &mut coordinator, &request, code_of).await?;
     let answers = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
     for (topic, partition) in answers {
         if partition.error_code == ErrorCode::UNKNOWN_MEMBER_ID {
