@@ -58,6 +58,19 @@ fn a_mistake_in_a_file_writes_nothing_and_one_in_a_pipe_all_before_it() {
 }
 
 #[test]
+fn after_a_refusal_all_that_other_partitions_have_taken_is_told() {
+    let broker = Broker::start();
+    broker.run("topic create t --partitions 3 --config cleanup.policy=compact", b"");
+    // A compacted topic refuses the first record, which has no key.
+    let input =
+        br#"{"partition":0,"value":"a"} {"partition":1,"key":"k","value":"b"} {"partition":2,"key":"k","value":"c"}"#;
+    let output = broker.attempt("produce t --json --keep-partitions --format json", input);
+    assert_told(&output, 1, "partition 0");
+    let stored = broker.run("consume t --exit-at-end", b"").lines().count();
+    assert_eq!(serde_json::from_slice::<Value>(&output.stdout).unwrap()["records"], stored);
+}
+
+#[test]
 fn the_elements_of_an_array_are_written_before_it_has_ended() {
     let broker = Broker::start();
     broker.run("topic create t", b"");

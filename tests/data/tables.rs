@@ -84,7 +84,7 @@ fn what_another_library_writes_is_read_back() {
 
 #[test]
 fn a_table_that_could_be_misread_is_refused_with_its_line() {
-    let cases: [(&str, &[u8], &str); 21] = [
+    let cases: [(&str, &[u8], &str); 24] = [
         ("", EXCEL_GERMAN, "line 2: byte 0xFC is not valid in UTF-8: name the input's encoding"),
         ("", b"a,b\r1,2\r\xfc,3", "line 3: byte 0xFC"),
         ("", b"a,b\n1,\xc3", "line 2: a character is not valid in UTF-8"),
@@ -109,6 +109,9 @@ fn a_table_that_could_be_misread_is_refused_with_its_line() {
         ("", b"a,b\n1,\"x \\\"y\\\"\"\n", "a quote inside quotes is written twice"),
         ("", b"a,b\n1, \"x\"\n", "line 2: cell 2 has a space before its quote"),
         ("", b"a,b\n1,2\n\xef\xbb\xbfa,b\n3,4\n", "line 3: the row repeats the header"),
+        ("", b"\"a\",\"b\"\n1,2\n\xef\xbb\xbf\"a\",\"b\"\n3,4\n", "line 3: the row repeats the header"),
+        ("--skip-lines 1 --columns a,b", b"\"x\ny\",z\n1,2\n", "--skip-lines ends inside quotes"),
+        ("--skip-lines 1 --columns a,b", b"sep=;\nx;y\n1;2\n", "--skip-lines ends with the line `sep=`"),
         ("--key-field no", b"id,b\n", "no column `no` for the key, only `id` `b`"),
     ];
     for (flags, input, words) in cases {

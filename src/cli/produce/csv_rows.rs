@@ -10,6 +10,7 @@ use crate::cli::decoded::{Decoded, without_end};
 
 /// Far more than spreadsheets and databases have. A cell takes memory even if it is empty.
 const CELLS_MAX: usize = 100_000;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 #[derive(Debug, Default)]
 pub(super) struct Row {
@@ -42,11 +43,10 @@ impl<R: Read> Rows<R> {
         Self { text, trims, lines: Vec::new(), line: 0 }
     }
 
-    /// Passes over one line, whatever it holds. Returns false at the end.
-    pub(super) fn skip_line(&mut self) -> Result<bool, String> {
+    /// Passes over one line, whatever it holds. Returns it, or `None` at the end.
+    pub(super) fn skip_line(&mut self) -> Result<Option<Vec<u8>>, String> {
         let is_there = !self.lines.is_empty() || self.text.read_line(&mut self.lines, LINE_MAX_BYTES)?;
-        self.lines.clear();
-        Ok(is_there)
+        Ok(is_there.then(|| without_end(&std::mem::take(&mut self.lines)).to_vec()))
     }
 
     /// Returns the next line that is not blank, and leaves it.
@@ -56,6 +56,10 @@ impl<R: Read> Rows<R> {
             self.line = self.text.line();
             if !self.text.read_line(&mut self.lines, LINE_MAX_BYTES)? {
                 return Ok(None);
+            }
+            // Where files were joined, it would hide the quote of the first cell.
+            if self.lines.starts_with(BYTE_ORDER_MARK) {
+                self.lines.drain(..BYTE_ORDER_MARK.len());
             }
         }
         Ok(Some(without_end(&self.lines)))

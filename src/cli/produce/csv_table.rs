@@ -29,19 +29,33 @@ pub(super) struct Table<R> {
     notes: Vec<String>,
 }
 
+/// Passes over the lines of `--skip-lines`, and over Excel's `sep=`. Returns that separator.
+fn skip_head<R: Read>(rows: &mut Rows<R>, shape: &Shape) -> Result<Option<u8>, String> {
+    let (mut last, mut is_in_quotes) = (Vec::new(), false);
+    for _ in 0..shape.skip_lines.unwrap_or(0) {
+        let Some(line) = rows.skip_line()? else { break };
+        is_in_quotes ^= line.iter().filter(|byte| **byte == b'"').count() % 2 == 1;
+        last = line;
+    }
+    // With --columns, what is left of the header would become a record.
+    if !shape.columns.is_empty() && is_in_quotes {
+        return Err("--skip-lines ends inside quotes, as in a header with a line break: skip one more".to_owned());
+    }
+    if !shape.columns.is_empty() && declared_separator(&last).is_some() {
+        return Err("--skip-lines ends with the line `sep=`: skip one more for a header, or one less".to_owned());
+    }
+    let declared = rows.peek_line()?.and_then(declared_separator);
+    if declared.is_some() {
+        rows.skip_line()?;
+    }
+    Ok(declared)
+}
+
 impl<R: Read> Table<R> {
     /// Reads up to the header. Returns `None` if the input has no row.
     pub(super) fn open(text: Decoded<R>, shape: &Shape) -> Result<Option<Self>, String> {
         let mut rows = Rows::new(text, shape.trim);
-        for _ in 0..shape.skip_lines.unwrap_or(0) {
-            if !rows.skip_line()? {
-                break;
-            }
-        }
-        let declared = rows.peek_line()?.and_then(declared_separator);
-        if declared.is_some() {
-            rows.skip_line()?;
-        }
+        let declared = skip_head(&mut rows, shape)?;
         let mut separators = shape.separator.or(declared).map_or_else(|| USUAL.to_vec(), |one| vec![one]);
         let first = loop {
             match rows.next(&separators)? {
@@ -143,7 +157,7 @@ impl<R: Read> Table<R> {
             return Err(format!("the row has {cells}, but {header} has {columns}: {advice}"));
         }
         let mut pairs = self.names.iter().zip(&row.cells);
-        if columns > 1 && pairs.clone().all(|(name, cell)| name == cell.trim_start_matches('\u{feff}').trim()) {
+        if columns > 1 && pairs.clone().all(|(name, cell)| name == cell.trim()) {
             return Err(format!("the row repeats {header}, as where files were joined: remove it"));
         }
         match pairs.position(|(name, cell)| name.is_empty() && !cell.is_empty()) {

@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, IsTerminal, Read, Write};
 
 use bytes::Bytes;
 use serde_json::json;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::shape::Shape;
@@ -16,6 +17,7 @@ use crate::cli::record_json::Given;
 /// What is read from standard input at once, and how many such pieces may wait.
 const CHUNK_BYTES: usize = 64 << 10;
 const CHUNKS_WAITING: usize = 8;
+/// How many records may wait. One that is larger than a chunk is added only when no other waits.
 const RECORDS_WAITING: usize = 256;
 
 pub(super) struct Input {
@@ -80,8 +82,14 @@ pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
 /// Returns the records of JSON or CSV as they come, each with its line.
 pub(super) fn records(shape: Shape, progress: Progress) -> mpsc::Receiver<Result<(u64, Given), Failure>> {
     let (sender, receiver) = mpsc::channel(RECORDS_WAITING);
+    let runtime = Handle::current();
     std::thread::spawn(move || {
-        let send = |line, record| sender.blocking_send(Ok((line, record))).map_err(|_| Failure::Stopped);
+        let send = |line, record: Given| {
+            if bytes_of(&record) > CHUNK_BYTES {
+                drop(runtime.block_on(sender.reserve_many(RECORDS_WAITING)));
+            }
+            sender.blocking_send(Ok((line, record))).map_err(|_| Failure::Stopped)
+        };
         match structured::read(progress.reading(io::stdin().lock()), &shape, send) {
             Ok(notes) => notes.iter().for_each(|note| progress.note(note)),
             // The receiver is gone if the command has failed for a reason of its own.
@@ -89,6 +97,12 @@ pub(super) fn records(shape: Shape, progress: Progress) -> mpsc::Receiver<Result
         }
     });
     receiver
+}
+
+fn bytes_of(record: &Given) -> usize {
+    let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers = record.headers.iter().map(|header| size_of_val(header) + header.key.len() + of(&header.value));
+    of(&record.key) + of(&record.value) + headers.sum::<usize>()
 }
 
 /// Prints the key and value of each record, for `--dry-run`. `key` is for records without one.

@@ -181,16 +181,16 @@ impl Sender {
     /// Sends the batches in `left` to their leaders, and removes the acknowledged ones. Returns an error that may pass.
     async fn send_once(&mut self, left: &mut BTreeMap<i32, Ready>) -> Result<Option<ClientError>, ClientError> {
         let partitions: Vec<i32> = left.keys().copied().collect();
-        let mut trouble = None;
+        let mut errors = Vec::new();
         let mut asked = Vec::new();
         for (leader, partitions) in group_by_leader(&self.topic, &partitions)? {
             let request = self.request(&partitions, left);
             match self.send_to(leader, &request).await {
                 Ok(()) => asked.push((leader, partitions)),
-                Err(error) if error.is_retriable() => trouble = Some(error),
-                Err(error) => return Err(error),
+                Err(error) => errors.push(error),
             }
         }
+        // Every answer is read, also behind a refusal: the user must learn what the other partitions have taken.
         for (leader, partitions) in asked {
             if self.acks == 0 {
                 partitions.iter().for_each(|partition| self.note(*partition, None, left));
@@ -200,20 +200,17 @@ impl Sender {
             let connection = self.client.broker(leader).await?;
             let response = match connection.receive::<ProduceRequest>(timeout).await {
                 Ok(response) => response,
-                Err(error) if error.is_retriable() => {
-                    trouble = Some(error);
+                Err(error) => {
+                    errors.push(error);
                     continue;
                 }
-                Err(error) => return Err(error),
             };
             for partition in response.responses.into_iter().flat_map(|topic| topic.partition_responses) {
-                match self.accept(leader, &partition, left).await {
-                    Err(error) if error.is_retriable() => trouble = Some(error),
-                    accepted => accepted?,
-                }
+                errors.extend(self.accept(leader, &partition, left).await.err());
             }
         }
-        Ok(trouble)
+        let (mut passing, lasting): (Vec<_>, Vec<_>) = errors.into_iter().partition(ClientError::is_retriable);
+        lasting.into_iter().next().map_or(Ok(passing.pop()), Err)
     }
 
     fn request(&self, partitions: &[i32], left: &BTreeMap<i32, Ready>) -> ProduceRequest {
