@@ -195,8 +195,12 @@ fn resuming_writes_what_is_missing_and_sets_no_group_back() {
     broker.commit("billing", "t", &[5, 5]);
     let export = broker.export("t");
     let resume = || broker.json("topic import - --as copy --resume", &export)["topics"][0]["written"].clone();
+    // A consumer that came too early has begun at the end.
+    broker.commit("billing", "copy", &[12]);
     assert_eq!(resume(), 48);
+    assert_eq!(broker.committed("billing", "copy").0, Offset::Offset(5));
     broker.commit("billing", "copy", &[20, 20]);
+    assert_told(&broker.attempt("topic import - --as copy --resume", &export), 0, "stays at offset 20, not 5");
     assert_eq!(resume(), 0);
     assert_eq!(broker.read("copy"), records);
     assert_eq!(broker.committed("billing", "copy").0, Offset::Offset(20));

@@ -6,14 +6,14 @@ use std::ops::Range;
 use tokio::time::{Instant, sleep};
 
 use super::patiently::patiently;
-use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, group_by_leader};
+use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader};
 use crate::cli::connect::Failure;
 use crate::cli::consume::aborted::Aborted;
 use crate::cli::progress::Progress;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use crate::protocol::messages::fetch::PartitionData;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::record::{Record, read_records};
 use crate::protocol::value::Records;
@@ -142,24 +142,9 @@ impl<'a> Scan<'a> {
     }
 
     fn request(&self, partitions: &[i32]) -> FetchRequest {
-        let partition = |index: &i32| FetchPartition {
-            partition: *index,
-            fetch_offset: self.left[index].start,
-            partition_max_bytes: PARTITION_BYTES,
-            ..FetchPartition::default()
-        };
-        FetchRequest {
-            max_wait_ms: 100,
-            isolation_level: 1,
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES,
-            topics: vec![FetchTopic {
-                topic: self.name.as_str().into(),
-                topic_id: self.topic.topic_id,
-                partitions: partitions.iter().map(partition).collect(),
-            }],
-            ..FetchRequest::default()
-        }
+        let offsets = partitions.iter().map(|index| (*index, self.left[index].start));
+        let request = fetch_request(&self.topic, offsets, FETCH_BYTES, PARTITION_BYTES);
+        FetchRequest { max_wait_ms: 100, isolation_level: 1, min_bytes: 1, ..request }
     }
 
     /// Returns where a partition begins after retention has moved on. Once it is begun, that would leave a hole.
@@ -169,6 +154,9 @@ impl<'a> Scan<'a> {
             let problem = format!("offset {wanted} was deleted before it was read: raise the retention and try again");
             return Err(self.damaged(index, &problem));
         }
+        let (name, last) = (&self.name, start.min(self.left[&index].end) - 1);
+        let gone = format!("offsets {wanted} to {last} of partition {index} of topic {name}");
+        self.progress.note(&format!("{gone} were deleted before they were read, and are left out"));
         Ok(start)
     }
 

@@ -14,7 +14,8 @@ use super::groups;
 use super::target::{Target, refusal};
 use crate::cli::client::Client;
 use crate::cli::connect::{Failure, Format, print_json, print_table};
-use crate::cli::produce::{Batcher, Sender, now_ms};
+use crate::cli::host::now_ms;
+use crate::cli::produce::{Batcher, Sender};
 use crate::cli::progress::Progress;
 use crate::cli::stop::Stop;
 use crate::cli::topic::archive::{Entry, Group, GroupOffset, Head, Reader, Source};
@@ -146,6 +147,9 @@ async fn import(
         client = batcher.sender.into_client();
     }
     drop((reader, progress));
+    // An earlier run has committed no offset before it had written all. Until then, one is from a consumer that came
+    // too early, and may have begun at the end.
+    let keeps_later = args.resume && chosen.values().all(|it| records(&it.present) == records(&it.whole));
     for contents in chosen.values() {
         let written = fingerprint::of_topic(&mut client, &contents.name).await?;
         if let Some(partition) = first_difference(&written, &contents.whole) {
@@ -155,7 +159,7 @@ async fn import(
             );
             return Err(refusal(&contents.name, problem));
         }
-        groups::commit(&mut client, contents, args.resume).await?;
+        groups::commit(&mut client, contents, keeps_later).await?;
     }
     // Retention and compaction begin only now: after them, an interrupted import could not be resumed.
     for (target, plan) in plans {

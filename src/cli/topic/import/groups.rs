@@ -30,8 +30,15 @@ pub(super) async fn commit(client: &mut Client, contents: &Contents, keeps_later
             for exported in &group.offsets {
                 let partition = (contents.name.clone(), exported.partition);
                 let offset = contents.translate(exported.partition, exported.offset);
-                if present.get(&partition).is_none_or(|present| *present < offset) {
-                    offsets.insert(partition, (offset, exported.metadata.clone()));
+                match present.get(&partition).filter(|present| **present >= offset) {
+                    None => drop(offsets.insert(partition, (offset, exported.metadata.clone()))),
+                    Some(present) if *present > offset => eprintln!(
+                        "ottla: group {} has read on in partition {} of {}, and stays at offset {present}, not {offset}",
+                        shown(&group.name),
+                        exported.partition,
+                        contents.name
+                    ),
+                    Some(_) => {}
                 }
             }
             if offsets.is_empty() { Ok(()) } else { commit_with_metadata(client, &group.name, &offsets).await }
