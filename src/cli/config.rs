@@ -63,7 +63,8 @@ pub fn load(file: Option<&Path>, env: Vec<(String, String)>, flags: Vec<Flag>) -
 
 /// The keys that name a file or a directory.
 pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
-    let (tls, secrets) = (&mut config.tls, [&mut config.security.admin_password, &mut config.admin.token]);
+    let (tls, admin) = (&mut config.tls, &mut config.admin);
+    let secrets = [&mut config.security.admin_password, &mut admin.token, &mut admin.otlp_authorization];
     let secrets = secrets.into_iter().flatten().filter_map(|secret| match secret {
         Secret::File(path) => Some(path),
         Secret::Env(_) => None,

@@ -56,7 +56,11 @@ impl RawValue<'_> {
     }
 
     pub(super) fn path_or_empty(&self) -> Result<Option<PathBuf>, String> {
-        Ok(self.text_or_empty()?.map(PathBuf::from))
+        match self.text_or_empty()? {
+            // Every message about the file would quote it, and it may be a private key.
+            Some(text) if is_content(&text) => Err("must be the path of a file, not its content".to_owned()),
+            text => Ok(text.map(PathBuf::from)),
+        }
     }
 
     /// Reads an array of texts, or a single text.
@@ -176,4 +180,11 @@ impl RawValue<'_> {
             self.address().map(Some)
         }
     }
+}
+
+/// Whether a text is PEM, or the base64 of PEM (`LS0t...`) or of DER (`M...`).
+fn is_content(text: &str) -> bool {
+    let is_base64 = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte));
+    text.contains("-----BEGIN ")
+        || (is_base64 && text.len() >= 64 && (text.starts_with("LS0t") || text.starts_with('M')))
 }

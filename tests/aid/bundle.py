@@ -47,14 +47,15 @@ def bundle_of_a_closed_broker(machine: Machine) -> None:
         "admin.tls": True,
         "admin.token": "env:METRICS",
         "admin.otlp": f"http://{collector}/{HIDDEN}-path?key={HIDDEN}-query",
-        "admin.otlp_authorization": f"file:{machine.file(f'Basic {HIDDEN}-basic')}",
+        "admin.otlp_authorization": f"file:~/{machine.file(f'Basic {HIDDEN}-basic').name}",
         "oauth.jwks": f"http://ann:{HIDDEN}-url@{collector}/keys",
         "oauth.issuer": "issuer",
         "oauth.audience": ["ottla"],
         "log.level": "debug",
     }
     node.write(keys).file.write_text(f"{node.file.read_text()}broker.rack = 'west'  # it was {HIDDEN}-comment\n")
-    broker = machine.started(node, ("env", f"METRICS={HIDDEN}-token", f"OTHER={HIDDEN}-other"), topics_partitions="2")
+    variables = (f"METRICS={HIDDEN}-token", f"OTHER={HIDDEN}-other", f"HOME={machine.home}")
+    broker = machine.started(node, ("env", *variables), topics_partitions="2")
     admin = ("--profile", certs / "admin.properties", "--brokers", node.address)
     shop = machine.must("user", "set", "shop", *admin).strip()
     machine.must("topic", "create", "orders", "--config", "retention.bytes=123456789", *admin)
@@ -110,6 +111,7 @@ def bundle_of_a_file_that_does_not_load(machine: Machine) -> None:
         f"{HIDDEN}==",
         f'broker.rack = "west\n{HIDDEN}',
         f'tls.key = """\n-----BEGIN PRIVATE KEY-----\n{HIDDEN}\n-----END PRIVATE KEY-----"""\ntls.cert = "{node.file}"',
+        f'tls.key = "MIGH{HIDDEN * 20}=="\ntls.cert = "{node.file}"',
         f'admin.otlp = "http://ann:{HIDDEN}@127.0.0.1:{node.port + 3}/"',
         f'oauth.jwks = "https://ann:a/{HIDDEN} b@127.0.0.1:{node.port + 3}/"',
         f'cluster.seeds = [ # {HIDDEN}\n"ann:{HIDDEN}@127.0.0.1:1"]',
