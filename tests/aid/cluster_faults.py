@@ -56,8 +56,11 @@ def three_brokers(machine: Machine) -> None:
     found.names("a topic with one among three brokers", "replicas", "warning", "disk: single", "three replicas")
 
     brokers[2].kill()
-    eventually("problems", lambda: machine.doctor(first).checks("problem"), ["health"], 60)
-    machine.doctor(first).names("a broker is killed", "health", "problem", "1 broker is not there", "cluster status")
+    # The partition with one replica may lack its leader before the broker counts as away.
+    away = "1 broker is not there"
+    eventually(away, lambda: any(away in it["seen"] for it in machine.doctor(first).findings), True, 60)
+    found = machine.doctor(first).names("a broker is killed", "health", "problem", away, "cluster status")
+    expect("problems", found.checks("problem"), ["health"])
 
     own = machine.must("--version").split()[1]
     older = "0" * (len(own) - 4) + ".0.1"

@@ -76,6 +76,28 @@ def rights(machine: Machine) -> None:
         another.has(check, "skipped")
 
 
+def shared_and_linked_directories(machine: Machine) -> None:
+    node = machine.node()
+    (node.data / "postgresql").mkdir(parents=True)
+    machine.after.callback(system, "rm", "-rf", str(node.data))
+    found = machine.doctor(node, prefix=UNPRIVILEGED)
+    found.names("it is another program's, too", "data-writable", "problem", "Permission denied", f"{node.data}/ottla,")
+    expect("problems", found.checks("problem"), ["data-writable"])
+
+    os.chown(node.data, 65534, 65534)
+    (node.data / "LOCK").touch()
+    link = machine.path("link")
+    link.symlink_to(node.data)
+    machine.doctor(node.write({"broker.data_dir": str(link)})).has("data-owner", "problem", "", f"nobody {node.data} ")
+
+
+def relative_directory(machine: Machine) -> None:
+    node = machine.node()
+    node.write({"broker.data_dir": node.data.name})
+    machine.started(node, ("env", "--chdir", str(node.data.parent)))
+    machine.doctor(node).is_well().has("health", "ok")
+
+
 def identity(machine: Machine) -> None:
     node, failing = machine.node(), machine.path("fail")
     broker = machine.started(node, machine.shim(fail_file=failing))
@@ -86,7 +108,7 @@ def identity(machine: Machine) -> None:
     found.names("a sync has failed", "last-run", "problem", "failed a write or a sync", "dmesg")
     found.names("the directory of another broker", "data-identity", "problem", "belongs to broker 1", "id = 1")
     (node.data / "identity.toml").unlink()
-    machine.doctor(node).names("identity.toml is gone", "data-identity", "problem", "no identity.toml", "ottla repair")
+    machine.doctor(node).names("identity.toml is gone", "data-identity", "problem", "no identity.toml", "put back a copy")
 
 
 def file_systems(machine: Machine) -> None:
@@ -165,4 +187,15 @@ def addresses(machine: Machine) -> None:
     found.names("the broker stands still", "broker-answers", "problem", "did not answer", "journalctl")
 
 
-TESTS = (a_well_broker_has_no_finding, limits, rights, identity, file_systems, disk_speed, clock, addresses)
+TESTS = (
+    a_well_broker_has_no_finding,
+    limits,
+    rights,
+    shared_and_linked_directories,
+    relative_directory,
+    identity,
+    file_systems,
+    disk_speed,
+    clock,
+    addresses,
+)

@@ -84,6 +84,8 @@ def certificates_and_secrets(machine: Machine) -> None:
     os.chown(node.data, 65534, 65534)
     machine.doctor(node).names("only root can read one", "security-files", "problem", "admin.password", "chown nobody")
     machine.doctor(node, prefix=UNPRIVILEGED).has("security-files", "problem", "Permission denied")
+    key.chmod(0o640)
+    machine.doctor(node).names("only root's group can read a key", "security-files", "problem", str(key), "chown nobody")
     key.write_text((certs / "ca.key").read_text())
     machine.doctor(node).names("the key of another certificate", "security-files", "problem", "no usable key", "file")
     machine.doctor(machine.node({"admin.token": "env:NOT_SET"})).has("security-files", "skipped", "NOT_SET")

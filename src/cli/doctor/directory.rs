@@ -19,10 +19,14 @@ use crate::log::disk::mmap::{MmapDisk, MmapOptions};
 
 /// The owners of so many files are looked at: a directory may have millions.
 const FILES_MAX: usize = 100_000;
+/// A directory that a broker has used has one of these.
+const OWN_FILES: [&str; 3] = ["LOCK", "identity.toml", "raft.journal"];
 
 pub(super) struct Directory {
     path: PathBuf,
     exists: bool,
+    /// Whether it has files, and none of a broker: like `/var/lib`, which no cure may give to the broker's user.
+    is_shared: bool,
     /// The name of the broker's user.
     user: String,
     /// Whether the broker could write there, or make the directory.
@@ -44,24 +48,31 @@ pub(super) fn gather(broker: &LocalBroker, path: &Path) -> Directory {
     let listing = fs::read_dir(path).map(drop);
     let exists = !listing.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
     let readable = if exists { listing.map_err(|error| format!("{}: {error}", path.display())) } else { Ok(()) };
+    let is_shared = is_shared(path);
     Directory {
-        path: path.to_owned(),
+        // `chown -R` does not follow a link.
+        path: fs::canonicalize(path).unwrap_or_else(|_| path.to_owned()),
         exists,
+        is_shared,
         user: user.name(),
         writing: writing(path, &user),
-        foreign: readable.clone().map(|()| foreign(path, &user)),
+        foreign: readable.clone().map(|()| if is_shared { Vec::new() } else { foreign(path, &user) }),
         identity: readable.clone().and_then(|()| if exists { stored(path) } else { Ok(Ok(None)) }),
         last_run: readable.and_then(|()| last_run(path)),
     }
+}
+
+fn is_shared(path: &Path) -> bool {
+    let mut names = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.any(|name| name != "lost+found") && !OWN_FILES.iter().any(|name| path.join(name).exists())
 }
 
 fn writing(path: &Path, user: &User) -> Seen<io::Result<()>> {
     let this = User::this();
     let access = Volume::of(path).and_then(|volume| {
         rustix::fs::accessat(CWD, &volume.directory, Access::WRITE_OK | Access::EXEC_OK, AtFlags::EACCESS)?;
-        // Root may write anywhere, so it goes by the mode of a directory that the broker's user owns.
-        let directory = fs::metadata(&volume.directory)?;
-        let is_closed = !user.is_root() && directory.uid() == user.id && directory.mode() & 0o300 != 0o300;
+        // Root may write anywhere, so it goes by the mode.
+        let is_closed = user.may_write_in(&volume.directory) == Some(false);
         if is_closed { Err(Errno::ACCESS.into()) } else { Ok(()) }
     });
     match access {
@@ -132,15 +143,18 @@ pub(super) fn judge(directory: &Directory, config: Option<&Config>) -> Vec<Findi
         _ => Check::LastRun.ok("no failure of the device is noted"),
     };
     let mut found = vec![
-        Check::DataWritable.of(&directory.writing, |writing| writable(writing, directory.exists, &path, user)),
+        Check::DataWritable.of(&directory.writing, |writing| writable(writing, directory, &path)),
         Check::DataOwner.of(&directory.foreign, owner),
         Check::LastRun.of(&directory.last_run, last_run),
     ];
-    found.extend(config.map(|config| Check::DataIdentity.of(&directory.identity, |it| belongs(it, config, &path))));
+    found.extend(
+        config.map(|config| Check::DataIdentity.of(&directory.identity, |it| belongs(it, config, &path, user))),
+    );
     found
 }
 
-fn writable(writing: &io::Result<()>, exists: bool, path: &str, user: &str) -> Finding {
+fn writable(writing: &io::Result<()>, directory: &Directory, path: &str) -> Finding {
+    let (exists, user) = (directory.exists, &directory.user);
     let Err(error) = writing else {
         return Check::DataWritable.ok(format!("{user} can {} {path}", if exists { "write to" } else { "make" }));
     };
@@ -150,17 +164,30 @@ fn writable(writing: &io::Result<()>, exists: bool, path: &str, user: &str) -> F
                 "read `sudo dmesg` for the cause, then: sudo mount -o remount,rw \"$(findmnt -no TARGET -T {path})\""
             )
         }
+        io::ErrorKind::PermissionDenied if directory.is_shared => {
+            format!(
+                "it has other files: sudo install -d -o {user} -m 750 {path}/ottla, and name that as broker.data_dir"
+            )
+        }
         io::ErrorKind::PermissionDenied => format!("sudo install -d -o {user} -m 750 {path}"),
         _ => "in [broker]: data_dir = \"/var/lib/ottla\", or another directory".to_owned(),
     };
     Check::DataWritable.problem(format!("{user} cannot write to {path}: {error}"), mend)
 }
 
-fn belongs(identity: &Result<Option<Identity>, IdentityError>, config: &Config, path: &str) -> Finding {
+fn belongs(identity: &Result<Option<Identity>, IdentityError>, config: &Config, path: &str, user: &str) -> Finding {
     let identity = match identity {
         Ok(Some(identity)) => identity,
         Ok(None) => return Check::DataIdentity.ok("no broker has used it yet"),
-        Err(error) => return Check::DataIdentity.problem(error.to_string(), format!("ottla repair --data-dir {path}")),
+        Err(error @ IdentityError::Lost { .. }) => {
+            let mend = "put back a copy of identity.toml; or, if other brokers have all its partitions, start it on an \
+                        empty directory";
+            return Check::DataIdentity.problem(error.to_string(), mend);
+        }
+        Err(error) => {
+            return Check::DataIdentity
+                .problem(error.to_string(), format!("sudo -u {user} ottla repair --data-dir {path}"));
+        }
     };
     let Identity { format_version: format, broker_id: id, cluster_name: name, .. } = identity;
     let seen = format!("it belongs to broker {id} of the cluster {name:?}");

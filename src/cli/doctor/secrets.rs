@@ -51,11 +51,9 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
             None => {}
         }
     }
-    // An access control list may let the broker in, and shows only as the group's rights.
-    let in_any_group = User::of(user.id);
     let file = |path: PathBuf| SecretFile {
         is_open_to_all: User::STRANGER.may_read(&path),
-        is_closed_to_broker: in_any_group.may_read(&path) == Some(false),
+        is_closed_to_broker: user.may_read(&path) == Some(false),
         path,
     };
     // A chain ends with its first certificate that does. Of several authorities, the old one may be on its way out.

@@ -52,7 +52,13 @@ impl Which {
             Err(error) => return Err(Failure::Usage(error.to_string())),
         };
         let data_dir = self.data_dir.clone().or_else(|| Some(config.as_ref().ok()?.broker.data_dir.clone()));
-        let data_dir = data_dir.map(|dir| std::path::absolute(&dir).unwrap_or(dir));
+        // A relative path in the file starts at the broker's working directory, which need not be this command's.
+        let homes = file.as_deref().filter(|_| self.data_dir.is_none()).map(Process::homes_with).unwrap_or_default();
+        let data_dir = data_dir.map(|dir| {
+            let here = std::path::absolute(&dir).unwrap_or_else(|_| dir.clone());
+            let mut places = [here.clone()].into_iter().chain(homes.iter().map(|home| home.join(&dir)));
+            places.find(|place| Process::on(place).is_some()).unwrap_or(here)
+        });
         let process = data_dir.as_deref().and_then(Process::on);
         let mut broker = LocalBroker { file, environment, config, data_dir, process };
         broker.read_as_started(self.config.is_some());
@@ -69,8 +75,7 @@ impl LocalBroker {
     fn read_as_started(&mut self, is_file_named: bool) {
         let Some(process) = &self.process else { return };
         let home = fs::read_link(process.file("cwd")).unwrap_or_default();
-        let its_file = process.flag("--config").filter(|_| !is_file_named).map(|file| home.join(file));
-        let file = its_file.or_else(|| self.file.clone());
+        let file = if is_file_named { self.file.clone() } else { process.flag("--config").map(|file| home.join(file)) };
         let environment = process.environment().unwrap_or_else(|| self.environment.clone());
         let mut flags = data_dir_flag(self.data_dir.as_deref());
         flags.extend(process.flag("--listen").map(|value| Flag { name: "--listen", key: "kafka.listen", value }));
@@ -86,11 +91,13 @@ impl LocalBroker {
         (self.file, self.environment) = (file, environment);
     }
 
-    /// The user that it runs as; before its start, the owner of its directory unless that is root, or else this user.
+    /// The user that it runs as. Before its start: the owner of its directory unless that is root, the package's user
+    /// for the package's file, or else this user.
     pub(in crate::cli) fn user(&self) -> User {
         let owner = || fs::metadata(self.data_dir.as_ref()?).ok().map(|dir| User::of(dir.uid()));
         let running = self.process.as_ref().map(|process| process.user.clone());
-        running.or_else(|| owner().filter(|owner| !owner.is_root())).unwrap_or_else(User::this)
+        let packaged = || self.file.as_ref().filter(|file| *file == USUAL_FILES[0]).and_then(|_| User::named("ottla"));
+        running.or_else(|| owner().filter(|owner| !owner.is_root())).or_else(packaged).unwrap_or_else(User::this)
     }
 
     /// Reads a secret that its configuration names. No error has any of it.

@@ -32,6 +32,16 @@ impl Process {
         })
     }
 
+    /// Returns the working directories of the brokers that were started with this configuration file.
+    pub(super) fn homes_with(config: &Path) -> Vec<PathBuf> {
+        let Ok(config) = fs::canonicalize(config) else { return Vec::new() };
+        let home = |process: Self| {
+            let home = fs::read_link(process.file("cwd")).ok()?;
+            (fs::canonicalize(home.join(process.flag("--config")?)).ok()? == config).then_some(home)
+        };
+        ids().filter_map(Self::of).filter_map(home).collect()
+    }
+
     fn of(id: u32) -> Option<Self> {
         let arguments = words(id, "cmdline")?;
         let status = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
@@ -63,6 +73,10 @@ impl Process {
     }
 }
 
+fn ids() -> impl Iterator<Item = u32> {
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
 fn words(id: u32, file: &str) -> Option<Vec<String>> {
     let bytes = fs::read(format!("/proc/{id}/{file}")).ok()?;
     Some(String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect())
@@ -82,8 +96,7 @@ pub(in crate::cli) fn listening_on(port: u16, likely: Option<u32>) -> Option<(u3
         local.ends_with(&format!(":{port:04X}")).then(|| PathBuf::from(format!("socket:[{inode}]")))
     };
     let sockets: Vec<PathBuf> = tables.iter().flat_map(|table| table.lines()).filter_map(socket).collect();
-    let all = fs::read_dir("/proc").ok()?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let holds = |id: &u32| descriptors(*id).flat_map(fs::read_link).any(|target| sockets.contains(&target));
-    let id = likely.into_iter().chain(all).find(holds)?;
+    let id = likely.into_iter().chain(ids()).find(holds)?;
     Some((id, fs::read_to_string(format!("/proc/{id}/comm")).ok()?.trim_end().to_owned()))
 }

@@ -1,10 +1,13 @@
-//! A user of this machine, and which files the modes let it read.
+//! A user of this machine, and which files the modes let it read and write.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use rustix::process::Gid;
+
 const READ: u32 = 0o4;
+const WRITE: u32 = 0o2;
 const ENTER: u32 = 0o1;
 
 /// A user, by its numbers.
@@ -19,13 +22,26 @@ impl User {
     /// A user that owns nothing and is in no group.
     pub(in crate::cli) const STRANGER: Self = Self { id: u32::MAX, groups: Some(Vec::new()) };
 
-    pub(in crate::cli) const fn of(id: u32) -> Self {
-        Self { id, groups: None }
+    /// The user with this number. Its groups are known if `/etc/passwd` has it.
+    pub(in crate::cli) fn of(id: u32) -> Self {
+        let groups = row("/etc/passwd", 2, &id.to_string()).map(|own| {
+            let is_member = |group: &Vec<String>| group[3].split(',').any(|member| member == own[0]);
+            let others = rows("/etc/group").into_iter().filter(is_member).map(|group| group[2].parse());
+            others.chain([own[3].parse()]).flatten().collect()
+        });
+        Self { id, groups }
+    }
+
+    pub(in crate::cli) fn named(name: &str) -> Option<Self> {
+        Some(Self::of(row("/etc/passwd", 0, name)?[2].parse().ok()?))
     }
 
     /// The user that runs this command.
     pub(in crate::cli) fn this() -> Self {
-        Self::of(rustix::process::geteuid().as_raw())
+        let others = rustix::process::getgroups().ok();
+        let groups =
+            others.map(|others| others.into_iter().chain([rustix::process::getegid()]).map(Gid::as_raw).collect());
+        Self { id: rustix::process::geteuid().as_raw(), groups }
     }
 
     pub(in crate::cli) const fn is_root(&self) -> bool {
@@ -34,29 +50,47 @@ impl User {
 
     /// Its name, or its number if it has none: `chown` takes both.
     pub(in crate::cli) fn name(&self) -> String {
-        let (id, all) = (self.id.to_string(), fs::read_to_string("/etc/passwd").unwrap_or_default());
-        let line = all.lines().find(|line| line.split(':').nth(2) == Some(&id));
-        line.and_then(|line| line.split(':').next()).map_or(id.clone(), str::to_owned)
+        let id = self.id.to_string();
+        row("/etc/passwd", 2, &id).map_or(id, |mut own| own.swap_remove(0))
     }
 
     /// Whether the modes of a file and the directories above it let the user read it. `None` if they cannot be seen.
     pub(in crate::cli) fn may_read(&self, file: &Path) -> Option<bool> {
         let file = fs::canonicalize(file).ok()?;
-        let mut may = self.may(&fs::metadata(&file).ok()?, READ);
+        let mut may = self.may(&file, READ)?;
         for directory in file.ancestors().skip(1) {
-            may &= self.may(&fs::metadata(directory).ok()?, ENTER);
+            may &= self.may(directory, ENTER)?;
         }
         Some(may)
     }
 
-    fn may(&self, file: &fs::Metadata, right: u32) -> bool {
-        let [owner, group, others] = [6, 3, 0].map(|shift| (file.mode() >> shift) & right != 0);
-        match &self.groups {
+    /// Whether the mode of a directory lets the user make files in it. `None` if it cannot be seen.
+    pub(in crate::cli) fn may_write_in(&self, directory: &Path) -> Option<bool> {
+        self.may(directory, WRITE | ENTER)
+    }
+
+    fn may(&self, path: &Path, rights: u32) -> Option<bool> {
+        let file = fs::metadata(path).ok()?;
+        let [owner, group, others] = [6, 3, 0].map(|shift| (file.mode() >> shift) & rights == rights);
+        // An access control list may let the user in, and shows only as the group's rights.
+        let has_list = || rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
+        Some(match &self.groups {
             _ if self.is_root() => true,
             _ if file.uid() == self.id => owner,
             Some(groups) if groups.contains(&file.gid()) => group,
-            Some(_) => others,
-            None => group || others,
-        }
+            Some(_) if *self == Self::STRANGER || !has_list() => others,
+            _ => group || others,
+        })
     }
+}
+
+/// The lines of `/etc/passwd` or `/etc/group`, each with four fields or more.
+fn rows(file: &str) -> Vec<Vec<String>> {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let rows = text.lines().map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
+    rows.filter(|row| row.len() >= 4).collect()
+}
+
+fn row(file: &str, field: usize, value: &str) -> Option<Vec<String>> {
+    rows(file).into_iter().find(|row| row[field] == value)
 }
