@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::cluster::Client;
 use super::error::ClientError;
-use crate::protocol::messages::ListOffsetsRequest;
+use crate::protocol::messages::fetch::{FetchPartition, FetchTopic};
 use crate::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::metadata::MetadataResponseTopic;
+use crate::protocol::messages::{FetchRequest, ListOffsetsRequest};
 
 /// The position that ListOffsets looks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +89,24 @@ impl Client {
             }),
         }
     }
+}
+
+/// Returns a Fetch of a topic's partitions, each from its offset on. It waits for nothing, and reads uncommitted.
+pub(in crate::cli) fn fetch_request(
+    topic: &MetadataResponseTopic,
+    offsets: impl Iterator<Item = (i32, i64)>,
+    max_bytes: i32,
+    partition_max_bytes: i32,
+) -> FetchRequest {
+    let partition = |(partition, fetch_offset)| FetchPartition {
+        partition,
+        fetch_offset,
+        partition_max_bytes,
+        ..FetchPartition::default()
+    };
+    let (name, partitions) = (topic.name.clone().unwrap_or_default(), offsets.map(partition).collect());
+    let topics = vec![FetchTopic { topic: name, topic_id: topic.topic_id, partitions }];
+    FetchRequest { max_bytes, topics, ..FetchRequest::default() }
 }
 
 /// Groups the given partitions of a topic by the brokers that lead them.

@@ -1,8 +1,7 @@
 //! A small Kafka client for the operator's subcommands. It sends each request to the broker that can answer it.
 //!
 //! It works with any broker that speaks the Kafka protocol, for one caller at a time. Only look-ups of topics and
-//! coordinators, and requests to a transaction's coordinator, are retried. A lost connection is opened again for the
-//! next request.
+//! coordinators, and requests to coordinators, are retried. A lost connection is opened again for the next request.
 
 mod batches;
 mod cluster;
@@ -25,6 +24,7 @@ pub use connection::{
 };
 pub use credentials::{Credentials, Login, read_secret, secret};
 pub use error::ClientError;
+pub(in crate::cli) use leaders::fetch_request;
 pub use leaders::{Found, OffsetSpec, group_by_leader};
 pub use stream::Stream;
 pub use transaction::{TransactionCoordinator, Transactor};

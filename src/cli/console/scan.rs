@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 use super::lag::name_of;
 use super::stored::Stored;
-use crate::cli::client::{Batches, Client, ClientError, group_by_leader};
+use crate::cli::client::{Batches, Client, ClientError, fetch_request, group_by_leader};
 use crate::cli::connect::Failure;
 use crate::cli::consume::aborted::Aborted;
 use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use crate::protocol::messages::fetch::PartitionData;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::record::{Record, read_records};
 use crate::protocol::value::Records;
@@ -134,19 +134,9 @@ impl Scan {
     }
 
     fn request(&self, topic: &MetadataResponseTopic, partitions: &[i32], reads_committed: bool) -> FetchRequest {
-        let partition = |index: &i32| FetchPartition {
-            partition: *index,
-            fetch_offset: self.left[index].start,
-            partition_max_bytes: PARTITION_BYTES,
-            ..FetchPartition::default()
-        };
-        let partitions = partitions.iter().map(partition).collect();
-        FetchRequest {
-            isolation_level: reads_committed.into(),
-            max_bytes: FETCH_BYTES,
-            topics: vec![FetchTopic { topic: name_of(topic).into(), topic_id: topic.topic_id, partitions }],
-            ..FetchRequest::default()
-        }
+        let offsets = partitions.iter().map(|index| (*index, self.left[index].start));
+        let request = fetch_request(topic, offsets, FETCH_BYTES, PARTITION_BYTES);
+        FetchRequest { isolation_level: reads_committed.into(), ..request }
     }
 
     async fn take(&mut self, topic: &str, data: PartitionData, until: Instant) -> Result<(), Failure> {

@@ -10,12 +10,12 @@ use super::args::Args;
 use super::member::{HEARTBEAT, Member};
 use super::output::{CHUNK_BYTES, Output};
 use super::template::Printed;
-use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, group_by_leader};
+use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader};
 use crate::cli::connect::Failure;
 use crate::cli::group::committed;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use crate::protocol::messages::fetch::PartitionData;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::record::read_records;
@@ -211,23 +211,12 @@ impl<'a> Reader<'a> {
     }
 
     fn request(&self, partitions: &[i32]) -> FetchRequest {
-        let partition = |index: &i32| FetchPartition {
-            partition: *index,
-            fetch_offset: self.cursors[index].next,
-            partition_max_bytes: PARTITION_BYTES,
-            ..FetchPartition::default()
-        };
+        let offsets = partitions.iter().map(|index| (*index, self.cursors[index].next));
         FetchRequest {
             max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("half a second"),
             isolation_level: self.args.read_committed.into(),
             min_bytes: 1,
-            max_bytes: FETCH_BYTES,
-            topics: vec![FetchTopic {
-                topic: self.name.as_str().into(),
-                topic_id: self.topic.topic_id,
-                partitions: partitions.iter().map(partition).collect(),
-            }],
-            ..FetchRequest::default()
+            ..fetch_request(&self.topic, offsets, FETCH_BYTES, PARTITION_BYTES)
         }
     }
 

@@ -1,6 +1,6 @@
 //! The arguments of `ottla produce`, and the loop from input to batches.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
@@ -18,6 +18,7 @@ use super::times::Times;
 use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_table, seconds, setting};
 use crate::cli::escape::unescape;
 use crate::cli::exit::Exit;
+use crate::cli::host::now_ms;
 use crate::cli::progress::Progress;
 use crate::cli::record_json::Given;
 use crate::cli::stop::Stop;
@@ -353,11 +354,6 @@ fn separator(text: &str) -> Result<Vec<u8>, Failure> {
 fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
     let at = line.windows(separator.len()).position(|window| window == separator);
     at.map_or((None, line), |at| (Some(&line[..at]), &line[at + separator.len()..]))
-}
-
-pub(in crate::cli) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 pub(in crate::cli) fn codec(text: &str) -> Result<Compression, String> {

@@ -16,7 +16,7 @@ mod text;
 mod times;
 
 pub(super) use batcher::{Batcher, record_bytes};
+pub(super) use command::acks;
 pub use command::{Args, run};
-pub(super) use command::{acks, now_ms};
 pub(super) use partitioner::Partitioner;
 pub(super) use sender::Sender;

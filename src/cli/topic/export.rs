@@ -11,7 +11,7 @@ use crate::cli::client::{Client, SOURCE_TOPIC};
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::group::list::all_groups;
 use crate::cli::group::offsets::commits;
-use crate::cli::produce::now_ms;
+use crate::cli::host::now_ms;
 use crate::cli::progress::Progress;
 use crate::cli::record_json::Place;
 use crate::cli::stop::Stop;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::client::{Client, ClientError, RETRY_PAUSE};
-use crate::cli::produce::now_ms;
+use crate::cli::host::now_ms;
 use crate::machine::controller::names::TRANSACTIONS_TOPIC;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_transactions::TransactionState;

@@ -12,7 +12,7 @@ use crate::cli::console::show::{self, count, count_if_known, counted, input, lis
 use crate::cli::console::visit::{Outcome, Visit, done, link, page};
 use crate::cli::group::description::{Assignment, Member, described};
 use crate::cli::group::offsets::committed;
-use crate::cli::produce::now_ms;
+use crate::cli::host::now_ms;
 use crate::machine::controller::names::OFFSETS_TOPIC;
 use crate::metrics::report::LagSample;
 use crate::protocol::messages::DeleteGroupsRequest;

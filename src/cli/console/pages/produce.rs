@@ -7,7 +7,8 @@ use crate::cli::client::Client;
 use crate::cli::console::show::{choice, input};
 use crate::cli::console::stored::from_hex;
 use crate::cli::console::visit::{Outcome, Visit, done, link, page};
-use crate::cli::produce::{Partitioner, Sender, now_ms};
+use crate::cli::host::now_ms;
+use crate::cli::produce::{Partitioner, Sender};
 use crate::protocol::compression::Compression;
 use crate::protocol::record::NewRecord;
 
