@@ -70,7 +70,10 @@ pub async fn serve_all(context: Arc<Context>, sockets: Vec<Box<dyn Listener>>, m
         match accepted {
             Ok(connection) if connections.len() >= context.limits.connections => {
                 context.metrics.connections_refused.inc();
-                tracing::warn!(peer = %connection.peer, limit = context.limits.connections, "refused a connection: too many are open");
+                let (peer, limit) = (connection.peer, context.limits.connections);
+                if context.incompatible.is_due(peer.ip(), "too many".to_owned(), tokio::time::Instant::now()) {
+                    tracing::warn!(%peer, limit, "refused a connection: too many are open");
+                }
             }
             Ok(connection) => {
                 let listener = Arc::clone(&context.listeners[last]);
