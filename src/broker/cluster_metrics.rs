@@ -79,20 +79,19 @@ impl ClusterCounter {
 
     /// Counts the topics and partitions of the whole cluster, and no other figure.
     fn count_all_partitions(&self, heard: &BTreeSet<BrokerId>) -> ClusterFigures {
+        let (mut figures, mut with_majority) = (ClusterFigures::default(), Vec::new());
         self.controller.read(|controller| {
-            let mut figures = ClusterFigures::default();
             for topic in controller.topics() {
                 figures.topics += 1;
-                for (at, _) in (0..).zip(&topic.partitions) {
-                    let id = PartitionId { topic: topic.id, partition: PartitionIndex(at) };
-                    // A leader goes on claiming a partition whose majority is away, though it serves nothing.
-                    let is_led = self.node.leader(id).is_some() && !lacks_majority(controller, id, heard);
-                    figures.partitions += 1;
-                    figures.partitions_leaderless += u64::from(!is_led);
-                }
+                figures.partitions += count(topic.partitions.len());
+                let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex);
+                let ids = indexes.map(|partition| PartitionId { topic: topic.id, partition });
+                // A leader goes on claiming a partition whose majority is away, though it serves nothing.
+                with_majority.extend(ids.filter(|id| !lacks_majority(controller, *id, heard)));
             }
-            figures
-        })
+        });
+        let led = with_majority.into_iter().filter(|id| self.node.leader(*id).is_some()).count();
+        ClusterFigures { partitions_leaderless: figures.partitions - count(led), ..figures }
     }
 }
 
