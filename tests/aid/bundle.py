@@ -111,7 +111,7 @@ def bundle_of_a_file_that_does_not_load(machine: Machine) -> None:
         f"{HIDDEN}==",
         f'broker.rack = "west\n{HIDDEN}',
         f'tls.key = """\n-----BEGIN PRIVATE KEY-----\n{HIDDEN}\n-----END PRIVATE KEY-----"""\ntls.cert = "{node.file}"',
-        f'tls.key = "MIGH{HIDDEN * 20}=="\ntls.cert = "{node.file}"',
+        f'tls.key = "MC4C{HIDDEN * 20}=="\ntls.cert = "{node.file}"',
         f'admin.otlp = "http://ann:{HIDDEN}@127.0.0.1:{node.port + 3}/"',
         f'oauth.jwks = "https://ann:a/{HIDDEN} b@127.0.0.1:{node.port + 3}/"',
         f'cluster.seeds = [ # {HIDDEN}\n"ann:{HIDDEN}@127.0.0.1:1"]',
