@@ -235,6 +235,12 @@ impl ClientContext {
                     self.history.lock().last_read.extend(read);
                 }
                 pause().await;
+                if offset < end {
+                    // A deletion that was under way when its client ended may have moved the start since.
+                    let start = self.earliest(turn, partition).await;
+                    self.history.lock().log_starts.insert(partition, start);
+                    offset = offset.max(start);
+                }
             }
         }
     }
