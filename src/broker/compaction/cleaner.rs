@@ -57,6 +57,22 @@ struct Blocked {
     room: Option<u64>,
 }
 
+impl Blocked {
+    /// The state after one more failed pass, with a pause that begins at `from`.
+    fn after(last: Option<&Self>, error: &CleanError, from: Instant) -> Self {
+        let waits_for = match error {
+            CleanError::Room(bytes) => format!("{bytes} free bytes on the disk"),
+            CleanError::Log(LogError::Damaged(damage)) => format!("a repair: {damage}"),
+            error => format!("the disk: {error}"),
+        };
+        // A pass ends at the first damage. If that is a new one, the last was mended, and this one soon will be.
+        let is_damage = matches!(error, CleanError::Log(LogError::Damaged(_)));
+        let last = last.filter(|last| !is_damage || last.waits_for == waits_for);
+        let room = if let CleanError::Room(bytes) = error { Some(*bytes) } else { None };
+        Self { pause: RetryPause::after(last.map(|last| last.pause), AGAIN_AFTER, from), waits_for, room }
+    }
+}
+
 impl Cleaner {
     pub(in crate::broker) fn new(partitions: &Arc<Partitions>, config: &Config) -> Arc<Self> {
         Arc::new(Self {
@@ -121,18 +137,12 @@ impl Cleaner {
     }
 
     fn block(&self, id: PartitionId, error: &CleanError, took: Duration) {
-        let why = match error {
-            CleanError::Room(bytes) => format!("{bytes} free bytes on the disk"),
-            CleanError::Log(LogError::Damaged(damage)) => format!("a repair: {damage}"),
-            error => format!("the disk: {error}"),
-        };
         let last = self.queue.lock().blocked.get(&id).cloned();
-        if last.as_ref().is_none_or(|last| last.waits_for != why) {
-            tracing::warn!(partition = %id, waits_for = why, "a cleaning is postponed");
+        let blocked = Blocked::after(last.as_ref(), error, Instant::now() + took);
+        if last.is_none_or(|last| last.waits_for != blocked.waits_for) {
+            tracing::warn!(partition = %id, waits_for = blocked.waits_for, "a cleaning is postponed");
         }
-        let pause = RetryPause::after(last.map(|last| last.pause), AGAIN_AFTER, Instant::now() + took);
-        let room = if let CleanError::Room(bytes) = error { Some(*bytes) } else { None };
-        self.queue.lock().blocked.insert(id, Blocked { pause, waits_for: why, room });
+        self.queue.lock().blocked.insert(id, blocked);
     }
 
     async fn pass(&self, replica: &Replica) -> Result<(), CleanError> {
@@ -184,5 +194,44 @@ impl Cleaner {
             secret,
             flaws: self.partitions.node.flaws(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{Offset, RaftIndex};
+    use crate::log::entry::Fault;
+    use crate::log::{Damage, SegmentName};
+
+    fn damage_at(position: u64) -> CleanError {
+        let damage = Damage {
+            segment: SegmentName::default(),
+            path: "segment.log".to_owned(),
+            position: position..position + 100,
+            indexes: RaftIndex(1)..RaftIndex(2),
+            offsets: Offset(1)..Offset(2),
+            fault: Fault::Header,
+        };
+        LogError::Damaged(Box::new(damage)).into()
+    }
+
+    fn pauses_ms(errors: &[CleanError]) -> Vec<u128> {
+        let mut last = None;
+        let fail = |error| {
+            let blocked = Blocked::after(last.as_ref(), error, Instant::now());
+            last.insert(blocked).pause.length.as_millis()
+        };
+        errors.iter().map(fail).collect()
+    }
+
+    #[test]
+    fn the_pause_grows_while_a_damage_stays_and_begins_anew_with_the_next() {
+        assert_eq!(pauses_ms(&[0, 0, 0, 100, 200, 200].map(damage_at)), [250, 500, 1_000, 250, 250, 500]);
+    }
+
+    #[test]
+    fn the_pause_grows_on_a_full_disk_although_the_estimate_changes() {
+        assert_eq!(pauses_ms(&[10, 20, 30].map(CleanError::Room)), [250, 500, 1_000]);
     }
 }
