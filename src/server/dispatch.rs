@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task;
 
@@ -141,7 +141,8 @@ async fn answer<R: Request>(
     body: Bytes,
     handler: impl AsyncFnOnce(&Call, R) -> R::Response,
 ) -> Result<Slot, ConnectionError> {
-    let mut handling = pin!(async move {
+    // Boxed, so that no connection carries the size of the largest handler for good.
+    let mut handling = Box::pin(async move {
         let request = decode_request::<R>(body, call.version())?;
         let response = handler(call, request).await;
         Ok(Slot::Ready(call.respond(response)))

@@ -53,8 +53,11 @@ fn frames_that_are_announced_and_not_sent_take_nothing_from_others() {
     let (broker, beside, before) = start(100 * MIB, 100 * MIB);
     let hundred = i32::try_from(100 * MIB).unwrap();
     let mut peers: Vec<Connection> = (0..3000).map(|_| broker.peer()).collect();
+    // In one write behind a whole request: when that is answered, the broker has begun the frame, too.
+    let whole = encode_request(0, 1, None, &ApiVersionsRequest::default()).unwrap().concat();
+    let bytes = [whole, frame_start(hundred, PRODUCE, 9), vec![0; 3]].concat();
     for peer in &mut peers {
-        peer.send(&frame_start(hundred, PRODUCE, 9)).send(&[0; 3]);
+        assert!(matches!(peer.send(&bytes).receive(), Reply::Frame(_)), "answered");
     }
     beside.assert_progress(20);
     // A connection costs its two tasks and the first bytes of its frame.
