@@ -62,6 +62,10 @@ class Pods:
         self.podman.stop(self.name(ordinal))
         del self.addresses[ordinal]
 
+    def run_hook(self, ordinal: int) -> None:
+        """Runs the preStop hook in the pod's container, as a kubelet does: without a shell. It must succeed."""
+        self.podman("exec", self.name(ordinal), *self.container["lifecycle"]["preStop"]["exec"]["command"])
+
     def start(self, ordinal: int) -> None:
         self.started += 1
         namespace, link = network(f"pod-{self.started}", self.after), f"pod{self.started}"

@@ -54,10 +54,13 @@ topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
 
-# "RollingUpdate": a change restarts the next broker when the last one has been ready for minReadySeconds.
-# "OnDelete": you delete the pods, each when `ottla cluster status` is content.
+# "RollingUpdate": a change restarts the brokers one at a time. "OnDelete": you delete the pods yourself.
 updateStrategy: RollingUpdate
+# An extra pause after each broker has caught up. Rolling updates ignore it before Kubernetes 1.34.
 minReadySeconds: 30
+# A deleted pod keeps serving until every partition has an in-sync majority without it, but for at most this long,
+# less 30 seconds for the shutdown. Then it stops regardless. Allow for the time that a broker needs to catch up.
+terminationGracePeriodSeconds: 600
 
 podSecurityContext:
   runAsNonRoot: true

@@ -37,6 +37,36 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 {{- end -}}
 
+{{/*
+The preStop hook's command. The image has no shell and Kubernetes expands no variables in a hook, so can-stop reads the
+broker id from OTTLA_BROKER_ID. It bootstraps from the seeds' pod names: the certificate covers them, unlike localhost,
+and they resolve while pods terminate, when the client Service may have no endpoints.
+*/}}
+{{- define "ottla.preStop" -}}
+{{- $brokers := list -}}
+{{- range until (min 3 .Values.replicas | int) -}}
+  {{- $brokers = append $brokers (printf "%s-%d.%s:9092" (include "ottla.name" $) . (include "ottla.domain" $)) -}}
+{{- end -}}
+{{- /* The last 30 seconds of the grace period are for the broker's clean shutdown. */ -}}
+{{- $timeout := sub (int .Values.terminationGracePeriodSeconds) 30 -}}
+{{- $command := list "/usr/bin/ottla" "cluster" "can-stop" "--wait" "--allow-offline" -}}
+{{- $command = concat $command (list (printf "--wait-timeout=%d" $timeout) (printf "--brokers=%s" (join "," $brokers))) -}}
+{{- if not .Values.security.open -}}
+  {{- $command = concat $command (list "--tls-ca=/run/ottla/tls/ca.crt" "--user=admin" "--password-file=/run/ottla/password/password") -}}
+  {{- with dig "security" "mechanisms" list .Values.config -}}
+    {{- $mechanism := without . "OAUTHBEARER" | first -}}
+    {{- if not $mechanism -}}
+      {{- fail "config.security.mechanisms needs PLAIN or a SCRAM mechanism: the preStop hook authenticates as admin" -}}
+    {{- end -}}
+    {{- $command = append $command (printf "--mechanism=%s" $mechanism) -}}
+  {{- end -}}
+  {{- if eq (dig "kafka" "client_certificates" "none" .Values.config) "required" -}}
+    {{- $command = concat $command (list "--cert=/run/ottla/tls/tls.crt" "--tls-key=/run/ottla/tls/tls.key") -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $command -}}
+{{- end -}}
+
 {{/* The configuration file that all brokers share. */}}
 {{- define "ottla.toml" -}}
 {{- $name := include "ottla.name" . -}}

@@ -24,9 +24,9 @@ spec:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       automountServiceAccountToken: false
-      # The broker would take the variables of a Service like ottla-admin for misspelt keys.
+      # The broker needs none of the variables that describe Services.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | int }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
@@ -77,8 +77,9 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1800
+          # Not /readyz, which also succeeds while a broker is still copying its partitions.
           readinessProbe:
-            httpGet: {path: /readyz, port: admin, scheme: {{ $scheme }}}
+            httpGet: {path: /caught-up, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 5
           livenessProbe:
@@ -86,6 +87,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+          # With parallel pod management, an update deletes a pod even while one with a lower ordinal is down.
+          lifecycle:
+            preStop:
+              exec:
+                command: {{- include "ottla.preStop" . | nindent 18 }}
           # Shows in `kubectl describe pod` why a broker has ended.
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml .Values.resources | nindent 12 }}
