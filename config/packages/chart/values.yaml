@@ -81,3 +81,8 @@ serviceMonitor:
 clusterDomain: cluster.local
 # True: the pods have IPv6 addresses.
 ipv6: false
+
+# Replaces the chart's name, or its alias, in labels and in the names of objects.
+nameOverride: ""
+# Replaces the names of objects, which are RELEASE-CHART cut to 52 characters. Changing either creates new volumes.
+fullnameOverride: ""

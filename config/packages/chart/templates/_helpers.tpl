@@ -1,6 +1,17 @@
+{{/* In a subchart, .Chart.Name is the alias, which may have characters that Kubernetes allows in no name. */}}
+{{- define "ottla.chartName" -}}
+{{- .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" -}}
+{{- end -}}
+
 {{/* A StatefulSet with a longer name gets no pods: Kubernetes puts it and a hash into a label. */}}
 {{- define "ottla.name" -}}
-{{- ternary .Release.Name (printf "%s-ottla" .Release.Name) (contains "ottla" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- $chart := include "ottla.chartName" . -}}
+{{- $name := printf "%s-%s" .Release.Name $chart -}}
+{{- /* Never for an alias: a release's name may contain two of them. */ -}}
+{{- if and (eq $chart "ottla") (contains $chart .Release.Name) -}}
+  {{- $name = .Release.Name -}}
+{{- end -}}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
 {{/* The name by which clients find the cluster. */}}
@@ -14,7 +25,7 @@
 {{- end -}}
 
 {{- define "ottla.selector" -}}
-app.kubernetes.io/name: ottla
+app.kubernetes.io/name: {{ include "ottla.chartName" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
