@@ -151,6 +151,7 @@ def the_deb_is_installed_upgraded_and_removed(made: Made, home: Path, after: Exi
     system.kcat.write("after it")
     system.kcat.expect("before the upgrade", "after it")
     check_installed(system, new)
+    check_sighup(system, new)
     check_stopped_service(system, deb)
 
     system.power_off()
@@ -178,6 +179,12 @@ def check_installed(system: System, pid: str) -> None:
     # A machine may allow its containers fewer open files than the unit asks for.
     log = system.shell(f"journalctl --output cat _PID={pid}").splitlines()
     expect("warnings", [line for line in log if ("WARN" in line or "ERROR" in line) and "open files" not in line], [])
+
+
+def check_sighup(system: System, pid: str) -> None:
+    system.shell("systemctl kill --signal=SIGHUP ottla")
+    eventually("the line about SIGHUP", lambda: "SIGHUP" in system.journal(), True, PATIENCE_SECONDS)
+    expect("the service", (system.unit("ActiveState"), system.unit("MainPID")), ("active", pid))
 
 
 def check_stopped_service(system: System, deb: Path) -> None:
