@@ -2,6 +2,7 @@
 
 mod admin_listener;
 mod audit;
+mod bootstrap;
 mod cluster_metrics;
 mod compaction;
 mod data_dir_watch;
@@ -41,7 +42,7 @@ use crate::coordinator::{GroupCoordinators, Transactions};
 use crate::ids::BASE64_URL;
 use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
-use crate::machine::controller::{DirectoryId, Endpoints, Level};
+use crate::machine::controller::{DirectoryId, Endpoints};
 use crate::metrics::{Metrics, Origin};
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
@@ -230,7 +231,7 @@ impl Parts {
         let ids = (kafka_id(&mut random), kafka_id(&mut random));
         let endpoints = endpoints(config, listeners, port);
         let may_found = |level| listeners.may_found(config, port.is_some_and(|port| port.is_public), level);
-        let (founding, known) = find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
+        let (founding, known) = bootstrap::find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
         let (metrics, clean) = (metrics(config, env, &home, &security), home.was_clean());
         let flusher = start_flusher(env, tuning, &home, &metrics, random.random()).await?.watch(&journal);
@@ -411,23 +412,6 @@ impl Parts {
             (Ok(()), Ok(())) => Err(DiskStopped.into()),
         }
     }
-}
-
-/// Returns the identity for a data directory that `is_new`, and the brokers that this one has heard of meanwhile.
-async fn find_cluster(
-    env: &Env,
-    port: Option<&membership::Port>,
-    is_new: bool,
-    ids: (String, String),
-    endpoints: &Endpoints,
-    may_found: impl Fn(Level) -> Result<(), BrokerError>,
-) -> Result<(Founding, Vec<Peer>), BrokerError> {
-    match port {
-        Some(port) if is_new => return port.find_cluster(env, &ids, endpoints, may_found).await,
-        None if is_new => may_found(Level::NEWEST)?,
-        _ => {}
-    }
-    Ok((Founding::new_cluster(ids.0, ids.1, Level::NEWEST), Vec::new()))
 }
 
 fn endpoints(config: &Config, listeners: &Listeners, port: Option<&membership::Port>) -> Endpoints {

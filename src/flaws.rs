@@ -33,6 +33,8 @@ pub enum Flaw {
     VoteDespitePromise,
     /// Votes are not stored.
     VoteNotStored,
+    /// A connection to a peer is kept although it leads to another broker.
+    PeerNotVerified,
     /// EndTxn is answered before the outcome is committed.
     EndBeforePrepare,
     /// A coordinator that begins to lead takes the markers of prepared transactions for delivered.

@@ -196,7 +196,8 @@ const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// # Errors
 /// If the name has no address, or none takes the connection.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
-    first_to_answer(tokio::net::lookup_host(address).await?.collect(), TcpStream::connect).await
+    let unresolved = |error: io::Error| io::Error::new(error.kind(), format!("the name does not resolve: {error}"));
+    first_to_answer(tokio::net::lookup_host(address).await.map_err(unresolved)?.collect(), TcpStream::connect).await
 }
 
 async fn first_to_answer<T, F>(addresses: Vec<SocketAddr>, connect: impl Fn(SocketAddr) -> F) -> io::Result<T>

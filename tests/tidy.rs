@@ -158,6 +158,7 @@ const SPAWN_PLACES: &[(&str, &str)] = &[
     ("raft/core.rs", "wakes a core, whether or not a caller waits; a stop waits for it"),
     ("raft/flusher.rs", "sleeps for half a minute at most, and keeps nothing alive meanwhile"),
     ("raft/node/state.rs", "one call into a group's core, which ends with the core"),
+    ("raft/transport/channel.rs", "makes a connection within a timeout, and drives it until it closes"),
     ("raft/transport/link.rs", "carries a stream, and is aborted with it"),
     ("raft/transport/service.rs", "ends with the peer's stream or the answer of the group's core"),
     (

@@ -7,16 +7,14 @@ use std::time::Duration;
 use futures::future::{OptionFuture, join_all};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
 
 use super::audit;
 use super::env::Env;
 use super::error::BrokerError;
-use super::identity::{DataDir, Founding, Identity, announce, directory};
+use super::identity::{DataDir, Identity};
 use super::listeners::Listeners;
 use super::retry::Waiting;
 use super::tasks::Tasks;
-use crate::cluster::bootstrap::{Step, step};
 use crate::cluster::port::{Services, serve};
 use crate::cluster::transaction_calls::TransactionHandler;
 use crate::cluster::{Changed, Elected, Hello, Introduction, Joined, MembershipHandler, Peer, Quorum, calls};
@@ -26,23 +24,20 @@ use crate::controller::handle::ChangeError;
 use crate::controller::leadership::elect_preferred;
 use crate::coordinator::Transactions;
 use crate::ids::{BrokerId, PartitionId, RaftIndex};
-use crate::log::disk::{Disk, Lane};
+use crate::log::disk::Disk;
 use crate::machine::controller::brokers::FOUNDER;
 use crate::machine::controller::{Controller, DirectoryId, Endpoints, Level, Refusal};
 use crate::net::{BoxFuture, Network};
 use crate::raft::Node;
-use crate::raft::blocking::on_disk;
 use crate::raft::transport::beats::BeatThread;
 use crate::raft::transport::service::Service;
 use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
 /// How long a broker waits before it asks the seeds again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+pub(super) const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// How long a broker must have been silent before one with another data directory can take its place.
 const GONE_AFTER: Duration = Duration::from_secs(5);
-/// How long a broker waits before it creates a cluster. If it was in one, the running brokers connect to it meanwhile.
-const FOUND_AFTER: Duration = Duration::from_millis(500);
 
 /// This broker's place in its cluster, once it has one.
 pub(super) struct Membership {
@@ -128,61 +123,6 @@ impl Port {
         Ok(Some(Self { address, is_public, handler, beats, services, task }))
     }
 
-    /// Finds a cluster for a broker with an empty data directory: creates one or joins one. Retries until it has one.
-    pub(super) async fn find_cluster(
-        &self,
-        env: &Env,
-        ids: &(String, String),
-        endpoints: &Endpoints,
-        may_found: impl Fn(Level) -> Result<(), BrokerError>,
-    ) -> Result<(Founding, Vec<Peer>), BrokerError> {
-        let (cluster_id, drawn) = ids;
-        let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
-        let directory_id = &on_disk(&env.disk, Lane::Read, move || announce(&disk, &drawn)).await??;
-        let me = self.handler.change_me(|me| me.directory = DirectoryId(directory(directory_id)));
-        let mut waiting = Waiting::default();
-        let opened = Instant::now();
-        loop {
-            let hellos = join_all(me.seeds.iter().map(|seed| calls::hello(&env.network, seed, &me))).await;
-            let answers = me.seeds.iter().cloned().zip(hellos).map(|(seed, answer)| {
-                let silent = |error: &calls::CallFailed| tracing::debug!(seed, %error, "a seed does not answer");
-                let answer = answer.inspect_err(silent).ok().map(|hello| hello.me);
-                (seed, answer)
-            });
-            let answers: BTreeMap<_, _> = answers.collect();
-            let called = self.handler.called();
-            match step(&me, &answers).map_err(|trouble| BrokerError::Cluster(trouble.to_string()))? {
-                Step::Found if opened.elapsed() < FOUND_AFTER => {}
-                Step::Found if called.is_some() => waiting.say(&format!(
-                    "brokers of cluster {} take this one for one of theirs, so none is founded: name one of them in cluster.seeds",
-                    called.unwrap_or_default()
-                )),
-                Step::Found => {
-                    let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, Level::min);
-                    may_found(level)?;
-                    let founding = Founding::new_cluster(cluster_id.clone(), directory_id.clone(), level);
-                    tracing::info!(cluster = cluster_id, "founded a cluster");
-                    return Ok((founding, Vec::new()));
-                }
-                Step::Join { address, cluster_id } => {
-                    match calls::join(&env.network, &address, &cluster_id, &me, endpoints).await {
-                        Ok(Joined::In { cluster_id, controller, peers, level }) => {
-                            tracing::info!(cluster = cluster_id, by = address, "joined a cluster");
-                            let directory_id = directory_id.clone();
-                            let founding = Founding { cluster_id, directory_id, controller, level };
-                            return Ok((founding, peers));
-                        }
-                        Ok(Joined::Refused(why)) => return Err(BrokerError::Cluster(why)),
-                        Ok(Joined::Unavailable(why)) => waiting.say(&why),
-                        Err(error) => waiting.say(&format!("{address}: {error}")),
-                    }
-                }
-                Step::Wait(why) => waiting.say(&why),
-            }
-            tokio::time::sleep(ASK_AGAIN_AFTER).await;
-        }
-    }
-
     /// Lets other brokers reach this one's groups from now on, since it has a cluster.
     pub(super) fn begin(&self, identity: &Identity, node: &Arc<Node>) {
         self.handler.change_me(|me| {
@@ -219,11 +159,11 @@ impl ClusterHandler {
         self.me.lock().clone()
     }
 
-    fn called(&self) -> Option<String> {
+    pub(super) fn called(&self) -> Option<String> {
         self.called.lock().clone()
     }
 
-    fn change_me(&self, change: impl FnOnce(&mut Introduction)) -> Introduction {
+    pub(super) fn change_me(&self, change: impl FnOnce(&mut Introduction)) -> Introduction {
         let mut me = self.me.lock();
         change(&mut me);
         me.clone()
@@ -472,7 +412,7 @@ impl Membership {
 
     /// Tells all seeds and known brokers where this one listens, and takes note of the brokers that they know. Fails if
     /// waiting cannot help: this broker was removed or replaced, or only brokers of another cluster answer.
-    async fn introduce(&self, port: &Port) -> Result<(), BrokerError> {
+    async fn introduce(&self, port: &Port, waiting: &mut Waiting) -> Result<(), BrokerError> {
         let node = &self.node;
         let me = port.handler.me();
         let mut addresses: Vec<String> = me.seeds.clone();
@@ -498,7 +438,8 @@ impl Membership {
                     port.handler.meet(&hello.me);
                     heard_of.extend(hello.peers);
                 }
-                Ok(_) | Err(_) => {}
+                Ok(_) => {}
+                Err(error) => waiting.unreachable(address, &error.to_string()),
             }
         }
         if let Some((address, cluster)) = strangers.filter(|_| !has_own) {
@@ -540,7 +481,7 @@ impl Membership {
         let mut waiting = Waiting::default();
         let directory = DirectoryId(self.home.identity.directory());
         loop {
-            self.introduce(port).await?;
+            self.introduce(port, &mut waiting).await?;
             if self.controller.catch_up().await {
                 self.meet_all();
                 let known = self.controller.read(|controller| controller.broker(self.broker).map(|it| it.directory));

@@ -1,5 +1,6 @@
 //! For what is tried again and again: pauses that grow, and reasons that are logged once.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -47,9 +48,18 @@ const SAY_AGAIN_AFTER: Duration = Duration::from_secs(5);
 pub(super) struct Waiting {
     logged: LoggedReason,
     at: Option<Instant>,
+    /// Why each address was last unreachable.
+    causes: BTreeMap<String, LoggedReason>,
 }
 
 impl Waiting {
+    /// Logs why a seed or a known broker is unreachable, when the cause changes.
+    pub(super) fn unreachable(&mut self, address: &str, cause: &str) {
+        if self.causes.entry(address.to_owned()).or_default().is_news(cause) {
+            tracing::info!(address, cause, "a broker is unreachable");
+        }
+    }
+
     pub(super) fn say(&mut self, why: &str) {
         if self.logged.is_news(why) || self.at.is_none_or(|at| at.elapsed() > SAY_AGAIN_AFTER) {
             tracing::info!(why, "waiting for the cluster");

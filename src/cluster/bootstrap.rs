@@ -109,6 +109,19 @@ pub fn step(me: &Introduction, answers: &BTreeMap<String, Option<Introduction>>)
     }
 }
 
+/// Returns a seed whose name seems to lead to another broker. The broker that it should lead to is then missing among
+/// the answers, and may create a cluster too. The name may also be an alias, so the caller waits only for a while.
+#[must_use]
+pub fn misdirected<'a>(me: &Introduction, answers: &'a BTreeMap<String, Option<Introduction>>) -> Option<&'a str> {
+    let seeds = || answers.iter().filter_map(|(at, answer)| Some((at, answer.as_ref()?)));
+    let names_are_addresses = me.seeds.contains(&me.address);
+    let is_suspect = |(at, seed): &(&String, &Introduction)| {
+        let answers_twice = seeds().any(|(other, again)| other != *at && again.directory == seed.directory);
+        seed.address != **at && (names_are_addresses || answers_twice)
+    };
+    seeds().find(is_suspect).map(|(at, _)| at.as_str())
+}
+
 fn sorted(seeds: &[String]) -> Vec<&str> {
     let mut seeds: Vec<&str> = seeds.iter().map(String::as_str).collect();
     seeds.sort_unstable();
@@ -161,6 +174,17 @@ mod tests {
         assert!(
             matches!(step(&broker(1), &answers([broker(1), broker(2), other])), Ok(Step::Wait(why)) if why.contains("another list"))
         );
+    }
+
+    #[test]
+    fn a_name_that_hides_the_lowest_seed_is_noticed() {
+        let mut all = answers([1, 2, 3].map(broker));
+        assert_eq!(misdirected(&broker(2), &all), None);
+        for other in [2, 3, 4] {
+            all.insert(at(1), Some(broker(other)));
+            assert_eq!(step(&broker(2), &all), Ok(Step::Found));
+            assert_eq!(misdirected(&broker(2), &all), Some(at(1).as_str()));
+        }
     }
 
     #[test]

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use tonic::transport::Channel;
-
 pub use super::call_failed::CallFailed;
 use super::call_failed::within;
 use super::membership_service::{introduction, put_introduction};
@@ -15,6 +13,7 @@ use crate::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, Term};
 use crate::machine::controller::{DirectoryId, Endpoints, Level};
 use crate::net::Network;
 use crate::protocol::batch::crc32c;
+use crate::raft::transport::channel::Channel;
 use crate::raft::transport::link::Link;
 use crate::raft::transport::proto::membership_client::MembershipClient;
 use crate::raft::transport::proto::{self, barrier_reply, change_reply, elect_reply, join_reply, quorum_reply};

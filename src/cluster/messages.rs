@@ -9,7 +9,7 @@ use crate::machine::controller::{DirectoryId, Endpoints, Level};
 use crate::net::BoxFuture;
 
 /// The version of what brokers say to each other. Brokers of different versions refuse each other.
-pub const PROTOCOL: u32 = 1;
+pub const PROTOCOL: u32 = crate::raft::transport::PROTOCOL;
 
 /// A broker, and where it listens for others (`host:port`).
 pub type Peer = (BrokerId, String);

@@ -14,7 +14,7 @@ use super::messages::MembershipHandler;
 use crate::net::{Connection, Listener};
 use crate::raft::transport::beats::is_for_beats;
 use crate::raft::transport::proto::membership_server::MembershipServer;
-use crate::raft::transport::serve::{serve_beats, serve_connection};
+use crate::raft::transport::serve::{Heard, serve_beats_and_hello, serve_connection};
 use crate::raft::transport::service::Service;
 
 /// The pause when the system has no file descriptor for another connection.
@@ -40,18 +40,21 @@ impl Services {
     /// # Errors
     /// If the connection fails.
     pub async fn serve(self, connection: Connection) -> io::Result<()> {
-        let cluster = self.groups.as_ref().map(|groups| groups.cluster().to_owned());
-        let handler = Arc::clone(&self.handler);
-        let heard = Arc::new(move |cluster: &str| handler.called(cluster));
-        let membership = MembershipServer::new(MembershipService { cluster, handler: self.handler });
+        let (membership, heard) = self.membership();
         serve_connection(self.groups, Some(membership), Some(heard), connection).await
     }
 
     /// Serves a connection for heartbeats alone: nothing else may keep their thread busy.
     async fn serve_beats(self, connection: Connection) -> io::Result<()> {
-        let handler = self.handler;
-        let heard = Arc::new(move |cluster: &str| handler.called(cluster));
-        serve_beats(self.groups, heard, connection).await
+        let (membership, heard) = self.membership();
+        serve_beats_and_hello(self.groups, membership, heard, connection).await
+    }
+
+    fn membership(&self) -> (MembershipServer<MembershipService>, Heard) {
+        let cluster = self.groups.as_ref().map(|groups| groups.cluster().to_owned());
+        let handler = Arc::clone(&self.handler);
+        let server = MembershipServer::new(MembershipService { cluster, handler: Arc::clone(&handler) });
+        (server, Arc::new(move |cluster: &str| handler.called(cluster)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! turmoil's network as the broker's [`Network`]. It hashes what brokers read, and can stall links between hosts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -29,6 +29,9 @@ struct State {
     waiting: Vec<Waker>,
     /// Reads that had to wait for a stalled link.
     held_up: u64,
+    /// Addresses that lead to other ones for new connections, and how many connections went there.
+    stale_names: BTreeMap<String, String>,
+    misdirected: u64,
 }
 
 impl Links {
@@ -44,6 +47,21 @@ impl Links {
     /// Returns how many reads had to wait for a stalled link.
     pub fn held_up(&self) -> u64 {
         self.lock().held_up
+    }
+
+    /// Has new connections to the address `name` go to the address `to`, until [`Self::correct_names`].
+    pub fn misdirect(&self, name: String, to: String) {
+        self.lock().stale_names.insert(name, to);
+    }
+
+    /// Connections that were made meanwhile stay where they lead.
+    pub fn correct_names(&self) {
+        self.lock().stale_names.clear();
+    }
+
+    /// Returns how many connections have reached another host than the intended one.
+    pub fn misdirected(&self) -> u64 {
+        self.lock().misdirected
     }
 
     /// Holds back all data from one host to another, until [`Self::flow`].
@@ -133,7 +151,9 @@ impl Network for SimNetwork {
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
-            let stream = turmoil::net::TcpStream::connect(address).await?;
+            let stale = self.wires.lock().stale_names.get(address).cloned();
+            let stream = turmoil::net::TcpStream::connect(stale.as_deref().unwrap_or(address)).await?;
+            self.wires.lock().misdirected += u64::from(stale.is_some());
             let peer = stream.peer_addr()?;
             Ok(split(stream, peer, &self.me, &self.wires))
         })

@@ -16,8 +16,8 @@ use tokio::time::{Instant, timeout};
 use super::state::Node;
 use super::watchdog::Watchdog;
 use crate::ids::BrokerId;
-use crate::raft::liveness::{BEAT_EVERY, LEASE, Reached};
-use crate::raft::transport::wire;
+use crate::raft::liveness::{Ack, BEAT_EVERY, LEASE, Reached};
+use crate::raft::transport::{proto, wire};
 use crate::sync::broken;
 
 /// A new claim is told at once, but beats are at least this far apart.
@@ -139,6 +139,7 @@ impl Node {
         // An answer that comes later than this gives no lease.
         match timeout(LEASE, call).await {
             Ok(Ok(reply)) => match wire::ack(&reply.into_inner()) {
+                Ok(Ack { by: Some((found, _)), .. }) if found != to => link.reject_heartbeat_connection(found),
                 Ok(ack) => {
                     let now = self.now();
                     let reached = self.liveness().acked(to, ack, now);
@@ -146,8 +147,13 @@ impl Node {
                 }
                 Err(error) => tracing::warn!(peer = to.0, %error, "an answer to a heartbeat cannot be read"),
             },
-            Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => self.say_stranger(to, &status),
-            Ok(Err(status)) => tracing::debug!(peer = to.0, %status, "a beat was not answered"),
+            Ok(Err(status)) => {
+                link.heartbeat_refused(&status);
+                match status.code() {
+                    tonic::Code::FailedPrecondition => self.say_stranger(to, &status),
+                    _ => tracing::debug!(peer = to.0, %status, "a beat was not answered"),
+                }
+            }
             Err(_) => {}
         }
     }

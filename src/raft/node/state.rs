@@ -78,6 +78,7 @@ impl Node {
     /// Creates the node of a broker that has just started. `seed` decides its boot id and when it stands for election.
     #[must_use]
     pub fn new(me: BrokerId, peers: Arc<Peers>, seed: u64, flaws: Flaws) -> Arc<Self> {
+        peers.flaws.get_or_init(|| flaws);
         let mut random = StdRng::seed_from_u64(seed);
         let liveness = Mutex::new(Liveness::new(me, random.random(), Duration::ZERO));
         let (groups, began, lag, random) = (Groups::default(), Mutex::default(), Mutex::default(), Mutex::new(random));

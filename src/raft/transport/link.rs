@@ -3,27 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures::StreamExt;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::Endpoint;
 
-use super::disconnects::{Ended, Watched};
+use super::channel::{Channel, Destination};
+use super::disconnects::Ended;
 use super::proto::liveness_client::LivenessClient;
 use super::proto::membership_client::MembershipClient;
 use super::proto::replication_client::ReplicationClient;
 use super::proto::{AppendFrame, AppendReply};
-use super::{CLUSTER, KEEP_ALIVE, KEEP_ALIVE_PATIENCE, MESSAGE_BYTES_MAX, WINDOW_BYTES, beats};
+use super::{CLUSTER, MESSAGE_BYTES_MAX, WINDOW_BYTES, beats};
+use crate::flaws::Flaws;
 use crate::ids::BrokerId;
 use crate::net::Network;
 use crate::sync::{Mutex, MutexGuard};
 
-/// How long a connection may take to be made.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
 /// What may be sent to a peer and not be answered yet, in KiB, which the semaphores count.
 const UNDER_WAY_KIB: u32 = 64 << 10;
 /// The part of it for sessions that catch up.
@@ -56,8 +54,7 @@ struct Queued {
 /// The link to one peer.
 pub struct Link {
     broker: BrokerId,
-    address: String,
-    cluster: MetadataValue<Ascii>,
+    destination: Arc<Destination>,
     beats: Channel,
     control: Channel,
     data: Channel,
@@ -72,7 +69,7 @@ pub struct Link {
 
 impl std::fmt::Debug for Link {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Link(broker {} at {})", self.broker.0, self.address)
+        write!(f, "Link(broker {} at {})", self.broker.0, self.address())
     }
 }
 
@@ -83,52 +80,39 @@ impl Link {
         cluster: &str,
         network: &Arc<dyn Network>,
     ) -> Result<Arc<Self>, tonic::transport::Error> {
-        Self::new(BrokerId(-1), address, cluster, network, &Ended::default(), None)
+        Self::new(None, address, cluster, network, &Ended::default(), None, Flaws::NONE)
     }
 
     /// A link to `broker` at `address`, which connects when it is first used. `ended` is told of connections that end.
     /// The connection for beats lives on the runtime `beats_on`, if there is one.
     pub(super) fn new(
-        broker: BrokerId,
+        broker: Option<BrokerId>,
         address: &str,
         cluster: &str,
         network: &Arc<dyn Network>,
         ended: &Ended,
         beats_on: Option<&Handle>,
+        flaws: Flaws,
     ) -> Result<Arc<Self>, tonic::transport::Error> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-            .connect_timeout(CONNECT_PATIENCE)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE_PATIENCE)
-            .keep_alive_while_idle(true)
-            .initial_connection_window_size(WINDOW_BYTES)
-            .initial_stream_window_size(WINDOW_BYTES);
-        let connect = |endpoint: &Endpoint| {
-            let (network, address, ended) = (Arc::clone(network), address.to_owned(), ended.clone());
-            endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-                let (network, address, ended) = (Arc::clone(&network), address.clone(), ended.clone());
-                async move {
-                    let connection = network.connect(&address).await?;
-                    let reader = Watched::new(connection.reader, connection.probe, broker, ended);
-                    let both = tokio::io::join(reader, connection.writer);
-                    Ok::<_, std::io::Error>(hyper_util::rt::TokioIo::new(both))
-                }
-            }))
-        };
-        let beats = {
-            // The tasks of a connection are spawned on the runtime that is entered here.
-            let _on = beats_on.map(Handle::enter);
-            connect(&endpoint.clone().initial_stream_window_size(beats::WINDOW_BYTES))
-        };
-        Ok(Arc::new(Self {
+        let destination = Arc::new(Destination {
             broker,
             address: address.to_owned(),
+            origin: Endpoint::from_shared(format!("http://{address}"))?.uri().clone(),
             cluster: cluster.parse().expect("a cluster id is printable ASCII"),
-            beats,
-            control: connect(&endpoint),
-            data: connect(&endpoint),
-            coordinators: connect(&endpoint),
-            markers: connect(&endpoint),
+            network: Arc::clone(network),
+            ended: ended.clone(),
+            flaws,
+            logged: Mutex::default(),
+        });
+        let channel = || Channel::new(&destination, WINDOW_BYTES, None);
+        Ok(Arc::new(Self {
+            broker: broker.unwrap_or(BrokerId(-1)),
+            beats: Channel::new(&destination, beats::WINDOW_BYTES, beats_on.cloned()),
+            control: channel(),
+            data: channel(),
+            coordinators: channel(),
+            markers: channel(),
+            destination,
             lane: Mutex::default(),
             numbers: AtomicU64::new(1),
             under_way: Arc::new(Semaphore::new(UNDER_WAY_KIB as usize)),
@@ -140,7 +124,7 @@ impl Link {
     /// The peer's address.
     #[must_use]
     pub fn address(&self) -> &str {
-        &self.address
+        &self.destination.address
     }
 
     /// The peer.
@@ -175,6 +159,16 @@ impl Link {
         LivenessClient::new(self.beats.clone())
     }
 
+    /// Drops the connection for heartbeats, on which the broker `found` has responded.
+    pub(in crate::raft) fn reject_heartbeat_connection(&self, found: BrokerId) {
+        self.beats.reject(found);
+    }
+
+    /// To be called when the peer has refused a heartbeat, which a wrong broker may do for ever.
+    pub(in crate::raft) fn heartbeat_refused(&self, refusal: &tonic::Status) {
+        self.beats.reject_if_unverified(refusal);
+    }
+
     /// For records and snapshots.
     pub(super) fn data(&self) -> ReplicationClient<Channel> {
         let client = ReplicationClient::new(self.data.clone());
@@ -184,7 +178,7 @@ impl Link {
     /// A call with the cluster's id.
     pub(crate) fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
-        request.metadata_mut().insert(CLUSTER, self.cluster.clone());
+        request.metadata_mut().insert(CLUSTER, self.destination.cluster.clone());
         request
     }
 
@@ -244,7 +238,7 @@ impl Link {
     }
 
     fn say(&self, status: &tonic::Status) {
-        tracing::debug!(peer = self.broker.0, address = self.address, %status, "the stream to a peer broke");
+        tracing::debug!(peer = self.broker.0, address = self.address(), %status, "the stream to a peer broke");
     }
 
     fn hand_out(&self, number: u64, reply: AppendReply) {

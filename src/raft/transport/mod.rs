@@ -6,6 +6,7 @@
 //! Sessions that catch up have a budget of their own, so that live traffic does not wait for them.
 //!
 //! - [`beats`]: the thread for beats, which no other work delays.
+//! - `channel`: one connection, which checks that it has reached the intended broker.
 //! - [`client`]: openraft's network, over a [`link`] to each peer ([`Peers`]).
 //! - [`service`]: the server's side, which hands messages to the groups that are open here ([`Groups`]).
 //! - `lending`: bytes of a log, for a replica on whose disk they are damaged. `cleaned`: the same for cleaned segments.
@@ -16,6 +17,7 @@
 use std::time::Duration;
 
 pub mod beats;
+pub(crate) mod channel;
 pub(crate) mod cleaned;
 pub mod client;
 mod disconnects;
@@ -42,6 +44,8 @@ use crate::protocol::batch::BATCH_BYTES_MAX;
 pub use groups::{Groups, ReplicaHandle, ReplicaState, VoteKind, VotePolicy};
 pub use peers::Peers;
 
+/// The version of the messages between brokers.
+pub(crate) const PROTOCOL: u32 = 1;
 /// The metadata key of the cluster's id, which every call has.
 const CLUSTER: &str = "ottla-cluster";
 /// The largest message: a frame holds whole batches.

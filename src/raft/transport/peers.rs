@@ -1,13 +1,14 @@
 //! The brokers that this one talks to.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::Handle;
 
 use super::disconnects::{Ended, EndedHook};
 use super::link::Link;
 use super::rate_limit::RateLimit;
+use crate::flaws::Flaws;
 use crate::ids::BrokerId;
 use crate::net::Network;
 use crate::sync::RwLock;
@@ -20,6 +21,8 @@ pub struct Peers {
     ended: Ended,
     pace: RateLimit,
     beats: Option<Handle>,
+    /// Set by the node.
+    pub(in crate::raft) flaws: OnceLock<Flaws>,
 }
 
 impl std::fmt::Debug for Peers {
@@ -39,7 +42,15 @@ impl Peers {
     #[must_use]
     pub fn paced(network: Arc<dyn Network>, cluster: &str, bytes_per_second: u64, beats: Option<Handle>) -> Arc<Self> {
         let (pace, cluster) = (RateLimit::new(bytes_per_second), cluster.to_owned());
-        Arc::new(Self { network, cluster, links: RwLock::default(), ended: Ended::default(), pace, beats })
+        Arc::new(Self {
+            network,
+            cluster,
+            links: RwLock::default(),
+            ended: Ended::default(),
+            pace,
+            beats,
+            flaws: OnceLock::new(),
+        })
     }
 
     /// The runtime on which beats are sent; none: that of all other work.
@@ -75,7 +86,9 @@ impl Peers {
         if self.link(broker).is_some_and(|link| link.address() == address) {
             return Ok(());
         }
-        let link = Link::new(broker, address, &self.cluster, &self.network, &self.ended, self.beats.as_ref())?;
+        let flaws = self.flaws.get().copied().unwrap_or_default();
+        let link =
+            Link::new(Some(broker), address, &self.cluster, &self.network, &self.ended, self.beats.as_ref(), flaws)?;
         let before = self.links.write().insert(broker, link);
         if let Some(before) = before {
             before.break_off();

@@ -17,6 +17,8 @@ use crate::net::Connection;
 /// Calls that a peer may cancel before they are looked at.
 const RESETS_MAX: usize = 16_384;
 
+const HELLO: &str = "/ottla.broker.v1.Membership/Hello";
+
 type Call = tonic::codegen::http::Request<hyper::body::Incoming>;
 type Answer = tonic::codegen::http::Response<tonic::body::Body>;
 type Answering = Pin<Box<dyn Future<Output = Result<Answer, Infallible>> + Send>>;
@@ -38,7 +40,7 @@ where
     O: tower::Service<Call, Response = Answer, Error = Infallible, Future = Answering>,
     O: NamedService + Clone + Send + Unpin + 'static,
 {
-    serve(ByPath { groups: groups.map(Service::servers), other, heard, only_beats: false }, connection).await
+    serve(ByPath::new(groups, other, heard, false), connection).await
 }
 
 /// Serves a connection for beats until it ends, and nothing else on it.
@@ -46,13 +48,21 @@ where
 /// # Errors
 /// If the connection fails.
 pub async fn serve_beats(groups: Option<Service>, heard: Heard, connection: Connection) -> io::Result<()> {
-    let service = ByPath::<LivenessServer<Service>> {
-        groups: groups.map(Service::servers),
-        other: None,
-        heard: Some(heard),
-        only_beats: true,
-    };
-    serve(service, connection).await
+    serve(ByPath::<LivenessServer<Service>>::new(groups, None, Some(heard), true), connection).await
+}
+
+/// As [`serve_beats`], and answers the Hello with which the caller checks which broker it has reached.
+pub(crate) async fn serve_beats_and_hello<O>(
+    groups: Option<Service>,
+    membership: O,
+    heard: Heard,
+    connection: Connection,
+) -> io::Result<()>
+where
+    O: tower::Service<Call, Response = Answer, Error = Infallible, Future = Answering>,
+    O: NamedService + Clone + Send + Unpin + 'static,
+{
+    serve(ByPath::new(groups, Some(membership), Some(heard), true), connection).await
 }
 
 async fn serve<O>(service: ByPath<O>, connection: Connection) -> io::Result<()>
@@ -85,6 +95,13 @@ struct ByPath<O> {
     other: Option<O>,
     heard: Option<Heard>,
     only_beats: bool,
+    service: Option<Service>,
+}
+
+impl<O> ByPath<O> {
+    fn new(service: Option<Service>, other: Option<O>, heard: Option<Heard>, only_beats: bool) -> Self {
+        Self { groups: service.clone().map(Service::servers), other, heard, only_beats, service }
+    }
 }
 
 impl<O> tower::Service<Call> for ByPath<O>
@@ -101,8 +118,16 @@ where
 
     fn call(&mut self, call: Call) -> Self::Future {
         let name = call.uri().path().split('/').nth(1).unwrap_or_default();
+        let is_hello = call.uri().path() == HELLO;
+        // A Hello that names a cluster precedes other calls, which are never made if it is another cluster.
+        if let (true, Some(service), Some(cluster)) = (is_hello, &self.service, call.headers().get(CLUSTER))
+            && !cluster.is_empty()
+            && let Err(status) = service.check_id(Some(cluster.as_bytes()))
+        {
+            return Box::pin(async { Ok(status.into_http()) });
+        }
         match (&mut self.groups, &mut self.other) {
-            (_, Some(other)) if name == O::NAME => other.call(call),
+            (_, Some(other)) if name == O::NAME && (is_hello || !self.only_beats) => other.call(call),
             (Some((_, liveness)), _) if name == <LivenessServer<Service> as NamedService>::NAME => liveness.call(call),
             (Some(_), _) if self.only_beats => {
                 Box::pin(async { Ok(tonic::Status::unimplemented("this connection is for beats").into_http()) })

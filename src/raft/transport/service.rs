@@ -63,7 +63,12 @@ impl Service {
     }
 
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        check_cluster(&self.cluster, request).inspect_err(|status| {
+        self.check_id(request.metadata().get(CLUSTER).map(|id| id.as_bytes()))
+    }
+
+    /// Refuses and logs a caller with another cluster id.
+    pub(super) fn check_id(&self, theirs: Option<&[u8]>) -> Result<(), Status> {
+        compare_clusters(&self.cluster, theirs).inspect_err(|status| {
             let mut said = self.said.lock();
             if said.is_none_or(|said| said.elapsed() > SAY_AGAIN_AFTER) {
                 *said = Some(Instant::now());
@@ -87,7 +92,10 @@ impl Service {
 
 /// Refuses a broker of another cluster.
 pub(crate) fn check_cluster<T>(mine: &str, request: &Request<T>) -> Result<(), Status> {
-    let theirs = request.metadata().get(CLUSTER).map(|id| id.as_bytes());
+    compare_clusters(mine, request.metadata().get(CLUSTER).map(|id| id.as_bytes()))
+}
+
+fn compare_clusters(mine: &str, theirs: Option<&[u8]>) -> Result<(), Status> {
     if theirs == Some(mine.as_bytes()) {
         return Ok(());
     }

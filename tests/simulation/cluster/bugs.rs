@@ -177,6 +177,16 @@ fn taking_a_dead_leader_on_record_for_one_is_caught() {
 
 #[test]
 #[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
+fn keeping_a_connection_to_the_wrong_broker_is_caught() {
+    flaw_caught(Flaw::PeerNotVerified, &["availability-gap"], |seed| {
+        let names = [Fault::StaleName(0, 1), Fault::StaleName(1, 2), Fault::StaleName(2, 0)];
+        let faults = names.into_iter().chain((0..3).map(Fault::Restart)).map(at_once).collect();
+        Plan::new(seed, vec![Step::new(faults, ms(2_000), ms(500))])
+    });
+}
+
+#[test]
+#[ignore = "slow where nothing is optimised: tests/simulation/run has it"]
 fn a_checkpoint_ahead_of_its_log_is_caught() {
     flaw_caught(Flaw::CheckpointAhead, &["availability-gap"], |seed| {
         // The follower's log syncs hang, while its journal syncs go on. The power cut takes only entries that it never

@@ -7,7 +7,7 @@ use ottla::log::disk::Disk;
 
 use super::replicas::{self, Leaders};
 use super::schedule::{BROKERS, Fault, LEADER, LinkFault, Roles, Step};
-use super::sim_cluster::{CLIENTS, FaultReport, LATENCY_MAX, SimCluster, host};
+use super::sim_cluster::{CLIENTS, FaultReport, LATENCY_MAX, SimCluster, cluster_address, host};
 use crate::draw;
 use crate::sim_broker::{BrokerAction, FaultAt, ProcessEnd};
 
@@ -284,7 +284,7 @@ impl<'a> FaultInjector<'a> {
         let hits = match act {
             Fault::Kill(brokers) | Fault::Power(brokers) => brokers.iter().all(is_up),
             Fault::Close(from, to, _) | Fault::Open(from, to) => is_up(from) || is_up(to),
-            Fault::SetLatency(_) => true,
+            Fault::SetLatency(_) | Fault::StaleName(..) => true,
             Fault::Stop(broker)
             | Fault::Wipe(broker)
             | Fault::Lie(broker)
@@ -329,6 +329,7 @@ impl<'a> FaultInjector<'a> {
                 self.states[*broker].armed = Some((Armed::Stop, now + STOP_TIME_MAX));
             }
             Fault::Close(from, to, closed) => self.close(*from, *to, *closed),
+            Fault::StaleName(name, to) => self.room.wires.misdirect(cluster_address(*name), cluster_address(*to)),
             Fault::Open(from, to) => self.open(*from, *to),
             Fault::Slow(broker, ms) => {
                 self.slow.insert(*broker);
@@ -451,6 +452,7 @@ impl<'a> FaultInjector<'a> {
 
     /// Undoes the faults of this step and of those before it.
     fn undo_faults(&mut self, sim: &mut turmoil::Sim<'_>) {
+        self.room.wires.correct_names();
         self.lost.clear();
         self.flaps.clear();
         self.away.clear();

@@ -69,6 +69,8 @@ pub enum Fault {
     Slow(usize, u64),
     /// Messages on all links, also to clients, take exactly this many milliseconds from now on.
     SetLatency(u64),
+    /// The first broker's name leads to the second broker, for new connections between brokers.
+    StaleName(usize, usize),
     /// Opens a closed link.
     Open(usize, usize),
     /// Cuts a broker off from the others and reconnects it, again and again, for this many milliseconds each.
@@ -111,6 +113,7 @@ impl Fault {
             Self::SetLatency(ms) => Self::SetLatency(*ms),
             Self::Lie(broker) => Self::Lie(who(broker)),
             Self::Wipe(broker) => Self::Wipe(who(broker)),
+            Self::StaleName(name, to) => Self::StaleName(who(name), who(to)),
             Self::Open(from, to) => Self::Open(who(from), who(to)),
             Self::Flap(broker, ms) => Self::Flap(who(broker), *ms),
             Self::Restart(broker) => Self::Restart(who(broker)),
@@ -233,6 +236,8 @@ pub enum FaultKind {
     Leaders,
     /// Links are closed, and brokers killed or without power, while the cluster is founded.
     Founding,
+    /// Brokers restart while their names lead to other brokers.
+    StaleNames,
     /// Kills, closed links, power cuts and lost disks together.
     All,
     /// Faults while replicas move. No disk is lost for good, because a group may have only two replicas then.
@@ -323,6 +328,7 @@ fn fault_step(dice: &mut ScheduleRng, kind: FaultKind) -> Step {
             let all = [FaultKind::Kills, FaultKind::Cuts, FaultKind::Power, FaultKind::Flaps, FaultKind::AllDark];
             vec![all[dice.below(all.len())]]
         }
+        FaultKind::StaleNames if dice.one_in(3) => vec![FaultKind::Cuts, kind],
         FaultKind::Founding => vec![FaultKind::Cuts, [FaultKind::Power, FaultKind::Kills][dice.below(2)]],
         kind => vec![kind],
     };
@@ -362,6 +368,11 @@ fn faults(dice: &mut ScheduleRng, kind: FaultKind) -> Vec<Fault> {
                 [Fault::FailSync(broker), Fault::Tear(broker), Fault::Flip(broker), Fault::Tear(broker)][dice.below(4)]
                     .clone(),
             ]
+        }
+        FaultKind::StaleNames => {
+            let (moved, shift) = (dice.some(), 1 + dice.below(BROKERS - 1));
+            let names = moved.iter().map(|broker| Fault::StaleName(*broker, (broker + shift) % BROKERS));
+            names.chain(moved.iter().copied().map(Fault::Restart)).collect()
         }
         FaultKind::AllDark => vec![Fault::Power((0..BROKERS).collect())],
         FaultKind::DarkAndKill => {

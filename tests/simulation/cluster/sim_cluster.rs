@@ -78,6 +78,10 @@ pub fn host(broker: usize) -> String {
     format!("broker-{}", broker + 1)
 }
 
+pub fn cluster_address(broker: usize) -> String {
+    format!("{}:{CLUSTER_PORT}", host(broker))
+}
+
 fn configure(config: &mut Config, broker: usize) {
     config.broker.id = BrokerId(i32::try_from(broker + 1).expect("few brokers"));
     config.cluster.listen = HostPort::new("0.0.0.0", CLUSTER_PORT);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::schedule::{BROKERS, Fault, FaultKind, LinkFault, fault_schedule};
+use super::schedule::{BROKERS, Fault, FaultKind, LinkFault, Step, fault_schedule};
 use super::{Outcome, Plan, run};
 
 pub fn check(plan: &Plan) -> Outcome {
@@ -118,6 +118,25 @@ fn killed_and_stopped_brokers_lose_and_repeat_nothing() {
 #[test]
 fn brokers_that_cannot_talk_tell_no_client_old_news() {
     stories(FaultKind::Cuts, 1, 2, |_| {});
+}
+
+#[test]
+fn brokers_whose_names_lead_to_other_brokers_find_each_other_again() {
+    for seed in crate::seeds(1) {
+        let outcome = check(&plan(seed, FaultKind::StaleNames, 3));
+        assert!(outcome.misdirected > 0, "seed {seed}: no connection reached another broker");
+    }
+}
+
+#[test]
+fn a_seed_whose_name_leads_to_another_broker_does_not_split_a_new_cluster() {
+    // The second broker sees itself as the lowest seed.
+    let faults = vec![(Duration::ZERO, Fault::StaleName(0, 2))];
+    let outcome = check(&Plan {
+        is_early: true,
+        ..Plan::new(1, vec![Step::new(faults, Duration::from_secs(2), Duration::ZERO)])
+    });
+    assert!(outcome.misdirected > 0);
 }
 
 #[test]

@@ -1,0 +1,100 @@
+//! Finds a cluster for a broker with an empty data directory: it bootstraps one, or joins one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::env::Env;
+use super::error::BrokerError;
+use super::identity::{Founding, announce, directory};
+use super::membership::{ASK_AGAIN_AFTER, Port};
+use super::retry::Waiting;
+use crate::cluster::bootstrap::{Step, misdirected, step};
+use crate::cluster::{Introduction, Joined, Peer, calls};
+use crate::log::disk::Lane;
+use crate::machine::controller::{DirectoryId, Endpoints, Level};
+use crate::raft::blocking::on_disk;
+
+/// How long a broker waits before it creates a cluster. If it was in one, the running brokers connect to it meanwhile.
+const FOUND_AFTER: Duration = Duration::from_millis(500);
+/// How long it waits while a seed's name seems to lead to another broker: longer than DNS usually lags.
+const STALE_NAME_WAIT: Duration = Duration::from_secs(60);
+
+/// Returns the identity for a data directory that `is_new`, and the brokers that this one has learned of meanwhile.
+/// `ids` are those drawn for a new cluster and for the directory.
+pub(super) async fn find_cluster(
+    env: &Env,
+    port: Option<&Port>,
+    is_new: bool,
+    ids: (String, String),
+    endpoints: &Endpoints,
+    may_found: impl Fn(Level) -> Result<(), BrokerError>,
+) -> Result<(Founding, Vec<Peer>), BrokerError> {
+    match port {
+        Some(port) if is_new => return with_seeds(env, port, &ids, endpoints, may_found).await,
+        None if is_new => may_found(Level::NEWEST)?,
+        _ => {}
+    }
+    Ok((Founding::new_cluster(ids.0, ids.1, Level::NEWEST), Vec::new()))
+}
+
+/// Retries until the broker has a cluster.
+async fn with_seeds(
+    env: &Env,
+    port: &Port,
+    (cluster_id, drawn): &(String, String),
+    endpoints: &Endpoints,
+    may_found: impl Fn(Level) -> Result<(), BrokerError>,
+) -> Result<(Founding, Vec<Peer>), BrokerError> {
+    let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
+    let directory_id = &on_disk(&env.disk, Lane::Read, move || announce(&disk, &drawn)).await??;
+    let me = port.handler.change_me(|me| me.directory = DirectoryId(directory(directory_id)));
+    let (mut waiting, opened, mut suspect_since) = (Waiting::default(), Instant::now(), None);
+    loop {
+        let answers = ask_seeds(env, &me, &mut waiting).await;
+        let called = port.handler.called();
+        let suspect = misdirected(&me, &answers);
+        suspect_since = suspect.map(|_| suspect_since.unwrap_or_else(Instant::now));
+
+        match step(&me, &answers).map_err(|trouble| BrokerError::Cluster(trouble.to_string()))? {
+            Step::Found if opened.elapsed() < FOUND_AFTER => {}
+            Step::Found if called.is_some() => waiting.say(&format!(
+                "brokers of cluster {} take this one for one of theirs, so none is founded: name one of them in cluster.seeds",
+                called.unwrap_or_default()
+            )),
+            Step::Found if suspect_since.is_some_and(|since| since.elapsed() < STALE_NAME_WAIT) => waiting.say(&format!(
+                "the seed {} leads to a broker that advertises another address; waiting up to a minute for DNS",
+                suspect.unwrap_or_default()
+            )),
+            Step::Found => {
+                let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, Level::min);
+                may_found(level)?;
+                tracing::info!(cluster = cluster_id, "founded a cluster");
+                return Ok((Founding::new_cluster(cluster_id.clone(), directory_id.clone(), level), Vec::new()));
+            }
+            Step::Join { address, cluster_id } => match calls::join(&env.network, &address, &cluster_id, &me, endpoints).await {
+                Ok(Joined::In { cluster_id, controller, peers, level }) => {
+                    tracing::info!(cluster = cluster_id, by = address, "joined a cluster");
+                    return Ok((Founding { cluster_id, directory_id: directory_id.clone(), controller, level }, peers));
+                }
+                Ok(Joined::Refused(why)) => return Err(BrokerError::Cluster(why)),
+                Ok(Joined::Unavailable(why)) => waiting.say(&why),
+                Err(error) => waiting.say(&format!("{address}: {error}")),
+            },
+            Step::Wait(why) => waiting.say(&why),
+        }
+        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+    }
+}
+
+async fn ask_seeds(env: &Env, me: &Introduction, waiting: &mut Waiting) -> BTreeMap<String, Option<Introduction>> {
+    let hellos = join_all(me.seeds.iter().map(|seed| calls::hello(&env.network, seed, me))).await;
+    let answers = me.seeds.iter().zip(hellos).map(|(seed, hello)| {
+        let hello = hello.inspect_err(|error| waiting.unreachable(seed, &error.to_string()));
+        (seed.clone(), hello.ok().map(|hello| hello.me))
+    });
+    answers.collect()
+}
