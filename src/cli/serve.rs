@@ -13,7 +13,7 @@ use super::{console, logging, watchdog};
 use crate::broker::{Broker, Env};
 use crate::cli::value;
 use crate::clock::SystemClock;
-use crate::config::{Config, Flag};
+use crate::config::{Config, Flag, kafka_hint};
 use crate::flaws::Flaws;
 use crate::log::disk::mmap::{MmapDisk, MmapOptions, files_max};
 use crate::net::TokioNetwork;
@@ -81,6 +81,9 @@ pub fn run(args: &Args) -> Exit {
         }
     };
     logging::init(&config.log);
+    if let Some(hint) = kafka_hint(&environment()) {
+        tracing::warn!(hint, "KAFKA_* environment variables are ignored");
+    }
     watchdog::end_when_broken();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name(watchdog::RUNTIME).build()
     {

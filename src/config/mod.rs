@@ -7,6 +7,7 @@
 //! holds every key with its default (a test compares them).
 
 mod entries;
+mod environment;
 mod host_port;
 pub mod lenient;
 mod listener;
@@ -18,6 +19,7 @@ mod security;
 mod value;
 
 pub use entries::{Entry, entries};
+pub use environment::kafka_hint;
 pub use host_port::HostPort;
 pub use listener::{ClientCertificates, Listener, Protocol};
 pub use principal_rules::PrincipalRules;

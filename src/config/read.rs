@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use toml::de::{DeTable, DeValue};
 
+use super::environment::is_injected;
 use super::lenient::describe_confusable;
 use super::listener::{self, Listener};
 use super::problem::{Origin, Problem, nearest};
@@ -50,7 +51,7 @@ pub(super) fn read(sources: &Sources<'_>, config: &mut Config) -> (Origins, Vec<
     if let Some((name, text)) = sources.file {
         reader.file(name, text);
     }
-    for (name, value) in &sources.env {
+    for (name, value) in sources.env.iter().filter(|(name, value)| !is_injected(name, value)) {
         reader.env(name, value);
     }
     for flag in &sources.flags {
