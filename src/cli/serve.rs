@@ -203,11 +203,18 @@ fn announce(broker: &Broker, started: Instant) {
 fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    // systemd treats death by SIGHUP as a clean exit, and does not restart the service.
+    let mut hangup = signal(SignalKind::hangup())?;
     Ok(async move {
-        tokio::select! {
-            biased;
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+        loop {
+            tokio::select! {
+                biased;
+                _ = terminate.recv() => return,
+                _ = interrupt.recv() => return,
+                Some(()) = hangup.recv() => tracing::info!(
+                    "SIGHUP is ignored: certificates and secrets are reloaded when their files change, and other settings need a restart"
+                ),
+            }
         }
     })
 }
