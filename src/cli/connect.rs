@@ -10,6 +10,7 @@ use clap::ValueEnum;
 use super::client::{Client, ClientError};
 use super::exit::Exit;
 use super::login::{Login, Profile};
+use super::shown::{shown, shown_lines};
 use crate::config::{HostPort, Protocol, lenient};
 use crate::protocol::error_code::ErrorCode;
 
@@ -103,7 +104,7 @@ pub enum Failure {
         source: io::Error,
     },
     /// Data from a broker or a file is damaged or malformed.
-    #[error("{what}: {problem}")]
+    #[error("{}: {problem}", shown(.what))]
     Data {
         /// Where the data comes from.
         what: String,
@@ -111,7 +112,7 @@ pub enum Failure {
         problem: String,
     },
     /// There is no such group.
-    #[error("there is no group {0}")]
+    #[error("there is no group {}", shown(.0))]
     NoGroup(String),
     /// There is no such user, ACL or quota.
     #[error("{0}")]
@@ -187,7 +188,7 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
     let Err(failure) = result else { return Exit::Done };
     let exit = failure.exit();
     if exit != Exit::Done {
-        eprintln!("ottla: {failure}");
+        eprintln!("ottla: {}", shown_lines(&failure.to_string()));
     }
     if failure.lacks_right() {
         eprintln!("ottla: this client lacks a right; an administrator finds out why with `ottla acl why`");
@@ -195,7 +196,7 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
     exit
 }
 
-/// Prints text as it is.
+/// Prints text as it is. The caller escapes names that clients have chosen.
 ///
 /// # Errors
 /// If standard output takes no more.
@@ -209,10 +210,18 @@ pub fn print_text(text: &str) -> Result<(), Failure> {
 /// # Errors
 /// If standard output takes no more.
 pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
-    print_text(&format!("{value:#}\n"))
+    let mut text = String::new();
+    for c in format!("{value:#}\n").chars() {
+        // JSON allows DEL and the C1 controls unescaped, and terminals obey them.
+        match c {
+            '\u{7f}'..='\u{9f}' => text.push_str(&format!("\\u{:04x}", u32::from(c))),
+            _ => text.push(c),
+        }
+    }
+    print_text(&text)
 }
 
-/// Prints rows under their column names, each column as wide as its widest cell.
+/// Prints rows under their column names, each column as wide as its widest cell. Control characters are escaped.
 ///
 /// # Errors
 /// If standard output takes no more.
@@ -222,9 +231,10 @@ pub fn print_table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> 
 
 fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
     let header = columns.map(ToOwned::to_owned);
-    let width = |at: usize| std::iter::once(&header).chain(rows).map(|row| row[at].chars().count()).max().unwrap_or(0);
+    let rows: Vec<[String; N]> = rows.iter().map(|row| row.each_ref().map(|cell| shown(cell))).collect();
+    let width = |at: usize| std::iter::once(&header).chain(&rows).map(|row| row[at].chars().count()).max().unwrap_or(0);
     let mut text = String::new();
-    for row in std::iter::once(&header).chain(rows) {
+    for row in std::iter::once(&header).chain(&rows) {
         let mut line = String::new();
         for (at, cell) in row.iter().enumerate() {
             let pad = width(at) - cell.chars().count();
@@ -338,6 +348,11 @@ mod tests {
     fn a_table_is_as_wide_as_its_cells_and_no_wider() {
         let rows = [["a".to_owned(), "1".to_owned()], ["längst".to_owned(), String::new()]];
         assert_eq!(table(["NAME", "N"], &rows), "NAME    N\na       1\nlängst\n");
+    }
+
+    #[test]
+    fn a_cell_cannot_control_the_terminal_or_add_a_row() {
+        assert_eq!(table(["ID"], &[["x\x1b[2K\ny\u{9b}".to_owned()]]), "ID\nx\\u{1b}[2K\\ny\\u{9b}\n");
     }
 
     #[test]

@@ -34,6 +34,7 @@ pub mod quota;
 mod record_json;
 pub mod repair;
 pub mod serve;
+mod shown;
 mod stop;
 pub mod support;
 pub mod topic;
@@ -97,12 +98,21 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             // To clap, help and version are errors on stdout. A closed pipe is no reason to fail.
-            let _ = error.print();
+            if arguments.iter().any(|argument| argument.to_string_lossy().contains(char::is_control)) {
+                // clap quotes a refused value as it is.
+                let mut text = error.render().to_string();
+                for argument in arguments.iter().map(|argument| argument.to_string_lossy()) {
+                    text = text.replace(&*argument, &value::shown(&argument));
+                }
+                eprint!("{}", shown::shown_lines(&text));
+            } else {
+                let _ = error.print();
+            }
             if !error.use_stderr() {
                 return Exit::Done.into();
             }
             if let Some(cause) = value::lookalike(&arguments) {
-                eprintln!("\n{cause}");
+                eprintln!("\n{}", value::shown(&cause));
             }
             return Exit::Usage.into();
         }

@@ -13,6 +13,7 @@ use clap_complete::Shell;
 
 use super::connect::Format;
 use super::escape::unescape;
+pub(super) use super::shown::shown;
 use crate::config::lenient;
 use crate::machine::controller::{Kind, names};
 
@@ -155,11 +156,6 @@ pub fn user(text: &str) -> Result<String, String> {
 pub fn ip(text: &str) -> Result<IpAddr, String> {
     let address = lenient::unquoted(text).trim_matches(['[', ']']).parse::<IpAddr>();
     address.map(|address| address.to_canonical()).map_err(|_| "an IP address is wanted, not a name".to_owned())
-}
-
-/// Returns a name that another client has chosen, without the control characters that a terminal would obey.
-pub(super) fn shown(name: &str) -> String {
-    name.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
 /// Returns a text as one word for a shell.

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use crate::cli::shown::shown;
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::{FrameError, Malformed};
@@ -119,7 +120,7 @@ pub enum ClientError {
         theirs: Option<(i16, i16)>,
     },
     /// The broker answered with an error.
-    #[error("{what}: {code}{}", with_reason(.code, .message.as_deref()))]
+    #[error("{}: {code}{}", shown(.what), shown(&with_reason(.code, .message.as_deref())))]
     Refused {
         /// What was asked, and of which broker.
         what: String,

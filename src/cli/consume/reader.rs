@@ -162,6 +162,7 @@ impl<'a> Reader<'a> {
             let committed = member.commit(&mut self.client, self.out.printed()).await;
             if had_share && !member.has_assignment() {
                 let group = member.group();
+                let group = crate::cli::value::shown(group);
                 eprintln!("ottla: group {group} has gone on without this member: what it printed last is read again");
             }
             let parted = match committed {

@@ -76,7 +76,12 @@ fn print(name: &str, group: &Group, standings: &Standings) -> Result<(), Failure
     lines.push(("Coordinator", group.coordinator.to_string()));
     lines.push(("Members", group.members.len().to_string()));
     lines.push(("Lag", lag(standings).to_string()));
-    print_text(&lines.iter().map(|(key, value)| format!("{key:<11}  {value}\n")).collect::<String>())?;
+    print_text(
+        &lines
+            .iter()
+            .map(|(key, value)| format!("{key:<11}  {}\n", crate::cli::value::shown(value)))
+            .collect::<String>(),
+    )?;
     if !group.members.is_empty() {
         print_text("\n")?;
         members::print(&group.members)?;

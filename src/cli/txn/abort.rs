@@ -58,11 +58,12 @@ async fn abort_ongoing(client: &mut Client, id: &str, format: Format) -> Result<
     if fences {
         coordinator.fence(client, told.transaction_timeout_ms).await?;
     }
+    let name = value::shown(id);
     match (format, fences) {
         (Format::Json, _) => print_json(&json!({"transactional_id": id, "state_before": state, "fenced": fences})),
         // The producer may have committed between the two requests.
-        (_, true) => print_text(&format!("The producer of {id} is fenced. What it had not committed is aborted.\n")),
-        (_, false) => print_text(&format!("Nothing to abort: the state of {id} is {state}.\n")),
+        (_, true) => print_text(&format!("The producer of {name} is fenced. What it had not committed is aborted.\n")),
+        (_, false) => print_text(&format!("Nothing to abort: the state of {name} is {state}.\n")),
     }
 }
 

@@ -57,5 +57,5 @@ fn text(known: &Known) -> String {
         let partitions: Vec<_> = topic.partitions.iter().map(i32::to_string).collect();
         lines.push(("Partitions", format!("{}:{}", topic.topic, partitions.join(","))));
     }
-    lines.iter().map(|(key, value)| format!("{key:<11}  {value}\n")).collect()
+    lines.iter().map(|(key, value)| format!("{key:<11}  {}\n", crate::cli::value::shown(value))).collect()
 }
