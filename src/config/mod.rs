@@ -9,6 +9,7 @@
 mod entries;
 mod environment;
 mod host_port;
+mod java_regex;
 pub mod lenient;
 mod listener;
 mod load;

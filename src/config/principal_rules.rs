@@ -2,6 +2,8 @@
 
 use regex::Regex;
 
+use super::java_regex;
+
 /// One rule with the comma behind it. A backslash takes the next character along.
 const RULE: &str = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)";
 
@@ -17,7 +19,7 @@ enum Rule {
     /// The whole subject is the name.
     Default,
     Replace {
-        pattern: Regex,
+        pattern: fancy_regex::Regex,
         with: String,
         case: fn(&str) -> String,
     },
@@ -50,11 +52,8 @@ impl PrincipalRules {
             rules.push(match found.get(1).map(|pattern| pattern.as_str()) {
                 None => Rule::Default,
                 Some(pattern) => Rule::Replace {
-                    // First without the added group: `a)(b` would be valid inside it.
-                    pattern: Regex::new(pattern)
-                        .and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
-                        .map_err(|error| format!("`{pattern}` is no regular expression: {error}"))?,
-                    with: replacement(&found[2]),
+                    pattern: compile(pattern).map_err(|why| format!("`{pattern}` is no regular expression: {why}"))?,
+                    with: found[2].to_owned(),
                     case: match &found[3] {
                         "L" => str::to_lowercase,
                         "U" => str::to_uppercase,
@@ -62,6 +61,9 @@ impl PrincipalRules {
                     },
                 },
             });
+            if let Some(Rule::Replace { pattern, with, .. }) = rules.last() {
+                check_names(with, pattern)?;
+            }
             rest = &rest[found[0].len()..];
         }
         Ok(Self { text: text.to_owned(), rules })
@@ -70,25 +72,76 @@ impl PrincipalRules {
     /// The user's name for a subject; `None` if no rule fits.
     #[must_use]
     pub fn name_of(&self, subject: &str) -> Option<String> {
-        self.rules.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { pattern, with, case } => {
-                let mut name = String::new();
-                pattern.captures(subject)?.expand(with, &mut name);
-                Some(case(&name))
+        for rule in &self.rules {
+            let Rule::Replace { pattern, with, case } = rule else { return Some(subject.to_owned()) };
+            // A subject that exceeds the backtracking limit gets no name, rather than that of a later rule.
+            if let Some(groups) = pattern.captures(subject).ok()? {
+                return Some(case(&expand(with, &groups)?));
             }
-        })
+        }
+        None
     }
 }
 
-/// Turns Java's replacement into that of `regex`, for which `$1x` would be a group called `1x`.
-fn replacement(java: &str) -> String {
-    let part = Regex::new(r"\\(.)|\$([0-9]+)").expect("it is valid");
-    let ours = |found: &regex::Captures<'_>| match found.get(1) {
-        Some(escaped) => escaped.as_str().replace('$', "$$"),
-        None => format!("${{{}}}", &found[2]),
-    };
-    part.replace_all(java, ours).into_owned()
+/// Compiles a pattern that must match the whole subject.
+fn compile(java: &str) -> Result<fancy_regex::Regex, String> {
+    let pattern = java_regex::translate(java)?;
+    // First without the added group: `a)(b` would be valid inside it.
+    let whole = fancy_regex::Regex::new(&pattern).and_then(|_| fancy_regex::Regex::new(&format!("^(?:{pattern})$")));
+    whole.map_err(|error| match error.to_string() {
+        text if text.contains("lookbehinds") => "a lookbehind of variable length is not supported".to_owned(),
+        text => text,
+    })
+}
+
+/// Splits the name of a group off what follows a `$`: `{name}`, or a bare name, which Java does not allow.
+fn group_name(text: &str) -> Option<(&str, &str)> {
+    if let Some(braced) = text.strip_prefix('{') {
+        return braced.split_once('}');
+    }
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+    (end > 0 && !text.starts_with(|c: char| c.is_ascii_digit())).then(|| text.split_at(end))
+}
+
+/// A reference to a missing group would give all subjects the same name.
+fn check_names(replacement: &str, pattern: &fancy_regex::Regex) -> Result<(), String> {
+    let mut rest = replacement.chars();
+    while let Some(next) = rest.next() {
+        match (next, group_name(rest.as_str())) {
+            ('\\', _) => drop(rest.next()),
+            ('$', Some((name, _)))
+                if name.parse::<usize>().is_err() && !pattern.capture_names().any(|it| it == Some(name)) =>
+            {
+                return Err(format!("`{replacement}` refers to the group `{name}`, which the pattern does not have"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Expands a replacement as Java does. As in Kafka, `$n` without such a group is literal text.
+fn expand(replacement: &str, groups: &fancy_regex::Captures<'_, str>) -> Option<String> {
+    let (mut name, mut rest) = (String::new(), replacement.chars());
+    while let Some(next) = rest.next() {
+        let after = rest.as_str();
+        let is_group = |digits: &usize| after[..*digits].parse().is_ok_and(|group: usize| group < groups.len());
+        let digits = (1..=after.bytes().take_while(u8::is_ascii_digit).count()).take_while(is_group).last();
+        let named = group_name(after);
+        let (group, behind) = match (next, digits, named) {
+            ('$', Some(digits), _) => (groups.get(after[..digits].parse().ok()?), &after[digits..]),
+            ('$', _, Some((group, behind))) => {
+                (group.parse().map_or_else(|_| groups.name(group), |number| groups.get(number)), behind)
+            }
+            _ => {
+                name.push(if next == '\\' { rest.next()? } else { next });
+                continue;
+            }
+        };
+        name.push_str(group.map_or("", |group| group.as_str()));
+        rest = behind.chars();
+    }
+    Some(name)
 }
 
 #[cfg(test)]
@@ -103,7 +156,18 @@ mod tests {
         assert_eq!(name(rules, "CN=Ann,O=Shop").unwrap(), "ann/shop");
         assert_eq!(name(rules, "OU=x,CN=Ann,O=Shop"), None);
         assert_eq!(name(&format!("{rules},DEFAULT"), "O=Shop").unwrap(), "O=Shop");
-        for wrong in ["CN=(.*)", "RULE:a/b", "RULE:(/b/", "RULE:a)(b/c/", "DEFAULT DEFAULT", "RULE:a/b/X"] {
+        assert_eq!(name(r"RULE:CN=(?!admin)(?<user>[\w-.]+)/${user}$10$2/", "CN=a-b").unwrap(), "a-ba-b0$2");
+        assert_eq!(name("RULE:CN=(?P<user>.*)/$user-${user}/", "CN=a").unwrap(), "a-a");
+        for wrong in [
+            "RULE:(a)/${b}/",
+            "RULE:(a)/$b/",
+            "CN=(.*)",
+            "RULE:a/b",
+            "RULE:(/b/",
+            "RULE:a)(b/c/",
+            "DEFAULT DEFAULT",
+            "RULE:a/b/X",
+        ] {
             assert!(PrincipalRules::parse(wrong).is_err(), "{wrong}");
         }
     }

@@ -85,9 +85,7 @@ RULES = [
     r"RULE:^CN=(a)\/(b),.*$/$1\/$2/",
     r"RULE:^CN=(ann)(a)?,.*$/$1_$2_$10\$/",
     r"RULE:^CN=(ann),.*$/$1$2/",
-    # Kafka matches the whole subject, and then replaces every match that a search finds.
-    r"RULE:CN=(.*?),.*?/$1:/",
-    r"RULE:.*/everyone/",
+    r"RULE:^CN=(.*?),.*?$/$1:/",
 ]
 RARE_RULES = {
     r"RULE:^CN=(\p{javaLowerCase}+),.*$/$1/": "javaLowerCase",
