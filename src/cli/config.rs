@@ -70,7 +70,16 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         Secret::Env(_) => None,
     });
     let optional = [&mut tls.dir, &mut tls.cert, &mut tls.key, &mut tls.ca, &mut config.audit.file];
-    optional.into_iter().flatten().chain(secrets).chain([&mut config.broker.data_dir])
+    let listeners = config.kafka.listener_certificates.values_mut();
+    let ports = [&mut config.kafka.certificate, &mut config.cluster.certificate, &mut admin.certificate];
+    let of_ports = ports.into_iter().chain(listeners).flat_map(|it| [&mut it.cert, &mut it.key, &mut it.ca]);
+    optional
+        .into_iter()
+        .chain(of_ports)
+        .chain([&mut config.oauth.ca])
+        .flatten()
+        .chain(secrets)
+        .chain([&mut config.broker.data_dir])
 }
 
 /// Returns the environment's variables. Those not in UTF-8 are left out, but [`load`] names any that would set a key.

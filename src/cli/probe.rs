@@ -1,15 +1,10 @@
 //! `ottla probe`: the health check of an image that has no shell and no HTTP client.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::{Request, header};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{DigitallySignedStruct, SignatureScheme};
 
 use super::config::{environment, load};
 use super::exit::Exit;
@@ -72,50 +67,9 @@ async fn ask(address: &HostPort, has_tls: bool) -> Result<(), (Exit, String)> {
 
 async fn exchange(mut connection: Connection, address: &HostPort, has_tls: bool) -> Result<(), http::Failure> {
     if has_tls {
-        let mut config = Arc::unwrap_or_clone(tls::client_config(None, None)?);
-        let any = AnyCertificate(config.crypto_provider().signature_verification_algorithms);
-        config.dangerous().set_certificate_verifier(Arc::new(any));
-        connection = tls::connect(Arc::new(config), tls::server_name(&address.host)?, connection).await?;
+        // A broker's certificate seldom names the loopback address.
+        connection = tls::connect(tls::unverified_config()?, tls::server_name(&address.host)?, connection).await?;
     }
     let request = Request::get("/readyz").header(header::HOST, address.to_string()).header(header::CONNECTION, "close");
     http::exchange(connection, request.body(Full::default())?, ANSWER_BYTES_MAX).await.map(drop)
-}
-
-/// A broker's certificate seldom names the loopback address. The probe sends no secret, so it takes any.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _certificate: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
 }

@@ -43,6 +43,9 @@ listen = "0.0.0.0:9093"
 advertise = "broker.example.com:0"
 protocol = "SASL_SSL"
 client_certificates = "wanted"
+cert = "/etc/ottla/kafka.crt"
+key = "/etc/ottla/kafka.key"
+ca = "/etc/ottla/kafka-ca.crt"
 [cluster]
 name = "orders"
 listen = "0.0.0.0:9193"
@@ -53,6 +56,9 @@ move_bytes_per_second = 1_000_000
 transaction_version = 1
 tls = "optional"
 tls_name = "any.example.com"
+cert = "/etc/ottla/cluster.crt"
+key = "/etc/ottla/cluster.key"
+ca = "/etc/ottla/cluster-ca.crt"
 [topics]
 auto_create = false
 partitions = 0x10
@@ -90,6 +96,8 @@ format = "json"
 [admin]
 listen = "127.0.0.1:9645"
 tls = true
+cert = "/etc/ottla/admin.crt"
+key = "/etc/ottla/admin.key"
 token = "env:TOKEN"
 console = false
 hosts = ["kafka.example.com"]
@@ -110,6 +118,7 @@ mechanisms = ["SCRAM-SHA-512", "OAUTHBEARER"]
 session_seconds = 17
 [oauth]
 jwks = "https://login.example.com/keys"
+ca = "/etc/ottla/login-ca.crt"
 issuer = "https://login.example.com"
 audience = ["kafka", "ottla"]
 principal_claim = "client_id"

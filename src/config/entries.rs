@@ -68,7 +68,9 @@ fn flatten<'a>(prefix: &str, table: &'a DeTable<'a>, found: &mut Vec<(usize, Str
 /// Whether a key takes a value; `None` if there is no such key.
 fn takes(key: &str, value: &RawValue<'_>) -> Option<bool> {
     match key.rsplit_once('.')? {
-        (listener::KEY, name) => listener::KEYS.contains(&name).then(|| Listener::blank().set(name, value).is_ok()),
+        (listener::KEY, name) => listener::KEYS
+            .contains(&name)
+            .then(|| Listener::blank().set(&mut super::CertificateFiles::default(), name, value).is_ok()),
         _ => KEYS.iter().find(|it| full_name(it) == key).map(|it| (it.set)(&mut Config::default(), value).is_ok()),
     }
 }

@@ -1,11 +1,13 @@
 //! One listener for Kafka clients: `[[kafka.listener]]`.
 
 use super::host_port::HostPort;
+use super::security::CertificateFiles;
 use super::value::RawValue;
 
 /// The name of the tables, and their keys.
 pub(super) const KEY: &str = "kafka.listener";
-pub(super) const KEYS: [&str; 5] = ["name", "listen", "advertise", "protocol", "client_certificates"];
+pub(super) const KEYS: [&str; 8] =
+    ["name", "listen", "advertise", "protocol", "client_certificates", "cert", "key", "ca"];
 
 /// A listener for Kafka clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,13 +100,16 @@ impl Listener {
         Self { name: String::new(), listen: HostPort::new("", 0), advertise: None, protocol, client_certificates }
     }
 
-    pub(super) fn set(&mut self, key: &str, value: &RawValue<'_>) -> Result<(), String> {
+    pub(super) fn set(&mut self, files: &mut CertificateFiles, key: &str, value: &RawValue<'_>) -> Result<(), String> {
         match key {
             "name" => self.name = value.text()?.to_uppercase(),
             "listen" => self.listen = value.address()?,
             "advertise" => self.advertise = value.address_or_empty()?,
             "protocol" => self.protocol = value.word(Protocol::WORDS)?,
             "client_certificates" => self.client_certificates = value.word(ClientCertificates::WORDS)?,
+            "cert" => files.cert = value.path_or_empty()?,
+            "key" => files.key = value.path_or_empty()?,
+            "ca" => files.ca = value.path_or_empty()?,
             _ => return Err("unknown key".to_owned()),
         }
         Ok(())

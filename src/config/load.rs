@@ -4,7 +4,7 @@ use super::host_port::HostPort;
 use super::listener::{self, ClientCertificates, Listener};
 use super::problem::{Origin, Problem, Problems};
 use super::read::{self, Sources};
-use super::security::PeerTls;
+use super::security::{CertificateFiles, PeerTls};
 use super::{Config, Kafka};
 
 /// The key that has no default if `cluster.seeds` is set.
@@ -29,7 +29,9 @@ impl Config {
             if has_only_list && !config.kafka.listeners.is_empty() {
                 let mut listeners = std::mem::take(&mut config.kafka.listeners);
                 let Listener { name, listen, advertise, protocol, client_certificates } = listeners.remove(0);
-                config.kafka = Kafka { listen, advertise, protocol, client_certificates, name: Some(name), listeners };
+                let name = Some(name);
+                config.kafka =
+                    Kafka { listen, advertise, protocol, client_certificates, name, listeners, ..config.kafka };
             }
             let found = [config.validate(), config.validate_listeners(), config.validate_security()];
             problems.extend(found.into_iter().flatten().map(|(key, what)| {
@@ -47,14 +49,16 @@ impl Config {
         match self.cluster.tls {
             _ if self.cluster.seeds.is_empty() => PeerTls::Off,
             Some(chosen) => chosen,
-            None if self.tls.has_certificate() => PeerTls::Required,
+            None if self.tls.files_of(&self.cluster.certificate).cert.is_some() => PeerTls::Required,
             None => PeerTls::Off,
         }
     }
 
     fn validate_listeners(&self) -> Vec<(&'static str, String)> {
         let (all, mut found) = (self.kafka.all_listeners(), Vec::new());
-        for (at, Listener { name, listen, advertise, protocol, client_certificates }) in all.iter().enumerate() {
+        for (at, it) in all.iter().enumerate() {
+            let Listener { name, listen, advertise, protocol, client_certificates } = it;
+            let certificate = &self.kafka.certificate_of(it);
             let mut refuse = |key, what: String| found.push((if at == 0 { key } else { listener::KEY }, what));
             if at > 0 && advertise.as_ref().unwrap_or(listen).is_unspecified() {
                 refuse(listener::KEY, format!("{name} needs an advertise: the address that clients reach it by"));
@@ -62,7 +66,14 @@ impl Config {
             if all[..at].iter().any(|other| other.name == *name) {
                 refuse(listener::KEY, format!("two listeners are called {name}: give one another name"));
             }
-            if protocol.has_tls() && !self.tls.has_certificate() {
+            let files = self.tls.files_of(certificate);
+            if certificate.cert.is_some() != certificate.key.is_some() {
+                refuse("kafka.cert", format!("{name} needs both cert and key, or neither"));
+            }
+            if !protocol.has_tls() && *certificate != CertificateFiles::default() {
+                refuse("kafka.protocol", format!("{name} has certificate files but no TLS: use SSL or SASL_SSL"));
+            }
+            if protocol.has_tls() && files.cert.is_none() {
                 refuse("kafka.protocol", format!("{name} needs a certificate: {NO_CERTIFICATE}"));
             }
             match client_certificates {
@@ -70,7 +81,7 @@ impl Config {
                 _ if !protocol.has_tls() => {
                     refuse("kafka.client_certificates", format!("{name} has no TLS, so clients show no certificates"));
                 }
-                _ if !self.tls.has_authority() => {
+                _ if files.ca.is_none() => {
                     refuse("kafka.client_certificates", format!("{name} needs tls.ca to check clients' certificates"));
                 }
                 _ => {}
@@ -81,16 +92,21 @@ impl Config {
 
     fn validate_security(&self) -> Vec<(&'static str, String)> {
         let (tls, oauth, has_peer_tls) = (&self.tls, &self.oauth, self.peer_tls() != PeerTls::Off);
+        let (cluster, admin) = (tls.files_of(&self.cluster.certificate), tls.files_of(&self.admin.certificate));
+        let is_half = |own: &CertificateFiles| own.cert.is_some() != own.key.is_some();
         let rules = [
+            (is_half(&self.cluster.certificate), "cluster.cert", "needs both cluster.cert and cluster.key, or neither"),
+            (is_half(&self.admin.certificate), "admin.cert", "needs both admin.cert and admin.key, or neither"),
+            (self.admin.certificate.cert.is_some() && !self.admin.tls, "admin.cert", "needs admin.tls = true"),
             (tls.dir.is_none() && tls.cert.is_some() && tls.key.is_none(), "tls.cert", "needs tls.key"),
             (tls.dir.is_none() && tls.key.is_some() && tls.cert.is_none(), "tls.key", "needs tls.cert"),
-            (has_peer_tls && !tls.has_certificate(), "cluster.tls", NO_CERTIFICATE),
+            (has_peer_tls && cluster.cert.is_none(), "cluster.tls", NO_CERTIFICATE),
             (
-                has_peer_tls && tls.has_certificate() && !tls.has_authority(),
+                has_peer_tls && cluster.cert.is_some() && cluster.ca.is_none(),
                 "cluster.tls",
                 "brokers check each other's certificates: set tls.ca, or cluster.tls = \"off\"",
             ),
-            (self.admin.tls && !tls.has_certificate(), "admin.tls", NO_CERTIFICATE),
+            (self.admin.tls && admin.cert.is_none(), "admin.tls", NO_CERTIFICATE),
             (
                 oauth.jwks.is_some() && (oauth.issuer.is_none() || oauth.audience.is_empty()),
                 "oauth.jwks",

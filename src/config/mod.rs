@@ -26,8 +26,9 @@ pub use listener::{ClientCertificates, Listener, Protocol};
 pub use principal_rules::PrincipalRules;
 pub use problem::{Origin, Problem, Problems};
 pub use read::{Flag, Sources};
-pub use security::{Audit, BROKER_NAME, Mechanism, Oauth, PeerTls, Secret, Security, Tls};
+pub use security::{Audit, BROKER_NAME, CertificateFiles, Mechanism, Oauth, PeerTls, Secret, Security, Tls};
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use crate::ids::BrokerId;
@@ -105,13 +106,25 @@ pub struct Kafka {
     pub protocol: Protocol,
     /// Whether they show certificates there.
     pub client_certificates: ClientCertificates,
+    /// That listener's own certificate files.
+    pub certificate: CertificateFiles,
     /// That listener's name, if it is not its protocol. Only a `[[kafka.listener]]` that stands in for it has one.
     pub name: Option<String>,
     /// Further listeners.
     pub listeners: Vec<Listener>,
+    /// The certificate files that `[[kafka.listener]]` tables name, by the listener's name.
+    pub listener_certificates: BTreeMap<String, CertificateFiles>,
 }
 
 impl Kafka {
+    /// The certificate files that a listener names itself.
+    #[must_use]
+    pub fn certificate_of(&self, listener: &Listener) -> CertificateFiles {
+        let is_first = self.listeners.iter().all(|other| other.name != listener.name);
+        let own = self.listener_certificates.get(&listener.name).or(is_first.then_some(&self.certificate));
+        own.cloned().unwrap_or_default()
+    }
+
     /// All listeners, that of `listen` first.
     #[must_use]
     pub fn all_listeners(&self) -> Vec<Listener> {
@@ -154,6 +167,8 @@ pub struct Cluster {
     pub tls: Option<PeerTls>,
     /// The name that the certificate of each broker is valid for, and that of no client.
     pub tls_name: String,
+    /// The inter-broker port's own certificate files.
+    pub certificate: CertificateFiles,
 }
 
 impl Cluster {
@@ -275,6 +290,8 @@ pub struct Admin {
     pub listen: Option<HostPort>,
     /// Whether it speaks HTTPS, with this broker's certificate.
     pub tls: bool,
+    /// The admin port's own certificate files.
+    pub certificate: CertificateFiles,
     /// The bearer token that `/metrics` asks for, if any.
     pub token: Option<Secret>,
     /// Whether the port serves the console.
@@ -302,8 +319,10 @@ impl Default for Kafka {
             advertise: None,
             protocol: Protocol::Plaintext,
             client_certificates: ClientCertificates::None,
+            certificate: CertificateFiles::default(),
             name: None,
             listeners: Vec::new(),
+            listener_certificates: BTreeMap::new(),
         }
     }
 }
@@ -320,6 +339,7 @@ impl Default for Cluster {
             transaction_version: 2,
             tls: None,
             tls_name: BROKER_NAME.to_owned(),
+            certificate: CertificateFiles::default(),
         }
     }
 }
@@ -390,6 +410,7 @@ impl Default for Admin {
         Self {
             listen: Some(HostPort::new("127.0.0.1", 9644)),
             tls: false,
+            certificate: CertificateFiles::default(),
             token: None,
             console: true,
             hosts: Vec::new(),
@@ -416,7 +437,7 @@ const fn key(
 }
 
 /// The most keys that an operator can be expected to know: those of an open broker, and those that close it.
-const KEYS_MAX: usize = 47 + 24;
+const KEYS_MAX: usize = 48 + 33;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
 /// A frame's length is a signed integer of four bytes.
@@ -439,6 +460,9 @@ const KEYS: &[Key] = &[
     key("kafka", "client_certificates", |c, v| {
         v.word(ClientCertificates::WORDS).map(|word| c.kafka.client_certificates = word)
     }),
+    key("kafka", "cert", |c, v| v.path_or_empty().map(|path| c.kafka.certificate.cert = path)),
+    key("kafka", "key", |c, v| v.path_or_empty().map(|path| c.kafka.certificate.key = path)),
+    key("kafka", "ca", |c, v| v.path_or_empty().map(|path| c.kafka.certificate.ca = path)),
     key("cluster", "name", |c, v| v.text().map(|name| c.cluster.name = name)),
     key("cluster", "listen", |c, v| v.address().map(|address| c.cluster.listen = address)),
     key("cluster", "advertise", |c, v| v.address_or_empty().map(|address| c.cluster.advertise = address)),
@@ -448,6 +472,9 @@ const KEYS: &[Key] = &[
     key("cluster", "transaction_version", |c, v| v.number(1, 2).map(|n| c.cluster.transaction_version = n)),
     key("cluster", "tls", |c, v| v.word(PeerTls::WORDS).map(|word| c.cluster.tls = word)),
     key("cluster", "tls_name", |c, v| v.text().map(|name| c.cluster.tls_name = name)),
+    key("cluster", "cert", |c, v| v.path_or_empty().map(|path| c.cluster.certificate.cert = path)),
+    key("cluster", "key", |c, v| v.path_or_empty().map(|path| c.cluster.certificate.key = path)),
+    key("cluster", "ca", |c, v| v.path_or_empty().map(|path| c.cluster.certificate.ca = path)),
     key("topics", "auto_create", |c, v| v.boolean().map(|yes| c.topics.auto_create = yes)),
     key("topics", "partitions", |c, v| v.number(1, 10_000).map(|n| c.topics.partitions = n)),
     key("topics", "replication_factor", |c, v| {
@@ -494,6 +521,8 @@ const KEYS: &[Key] = &[
     key("log", "format", |c, v| v.word(LogFormat::WORDS).map(|word| c.log.format = word)),
     key("admin", "listen", |c, v| v.address_or_empty().map(|address| c.admin.listen = address)),
     key("admin", "tls", |c, v| v.boolean().map(|yes| c.admin.tls = yes)),
+    key("admin", "cert", |c, v| v.path_or_empty().map(|path| c.admin.certificate.cert = path)),
+    key("admin", "key", |c, v| v.path_or_empty().map(|path| c.admin.certificate.key = path)),
     key("admin", "token", |c, v| Secret::read(v).map(|secret| c.admin.token = secret)),
     key("admin", "console", |c, v| v.boolean().map(|yes| c.admin.console = yes)),
     key("admin", "hosts", |c, v| v.host_names().map(|names| c.admin.hosts = names)),
@@ -511,6 +540,7 @@ const KEYS: &[Key] = &[
     key("security", "mechanisms", |c, v| security::mechanisms(v).map(|all| c.security.mechanisms = all)),
     key("security", "session_seconds", |c, v| v.number(0, 31_536_000).map(|n| c.security.session_seconds = n)),
     key("oauth", "jwks", |c, v| v.text_or_empty().map(|place| c.oauth.jwks = place)),
+    key("oauth", "ca", |c, v| v.path_or_empty().map(|path| c.oauth.ca = path)),
     key("oauth", "issuer", |c, v| v.text_or_empty().map(|issuer| c.oauth.issuer = issuer)),
     key("oauth", "audience", |c, v| v.list().map(|all| c.oauth.audience = all)),
     key("oauth", "principal_claim", |c, v| v.text().map(|claim| c.oauth.principal_claim = claim)),

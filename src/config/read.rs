@@ -9,7 +9,7 @@ use super::lenient::describe_confusable;
 use super::listener::{self, Listener};
 use super::problem::{Origin, Problem, nearest};
 use super::value::RawValue;
-use super::{Config, KEYS, Key};
+use super::{CertificateFiles, Config, KEYS, Key};
 
 /// Environment variables of this form set keys: `OTTLA_<SECTION>_<KEY>`.
 const ENV_PREFIX: &str = "OTTLA_";
@@ -149,10 +149,11 @@ impl Reader<'_> {
                 return self.problem(origin(at), listener::KEY, NO_TABLES, None);
             };
             let (mut listener, mut left) = (Listener::blank(), vec!["listen", "protocol"]);
+            let mut files = CertificateFiles::default();
             for (name, value) in entries {
                 let (name, at) = (name.get_ref(), name.span().start);
                 left.retain(|needed| needed != name);
-                if let Err(what) = listener.set(name, &RawValue::Toml(value.get_ref())) {
+                if let Err(what) = listener.set(&mut files, name, &RawValue::Toml(value.get_ref())) {
                     let near = nearest(name, listener::KEYS).filter(|near| near != name).map(Into::into);
                     self.problem(origin(at), format!("{}.{name}", listener::KEY), what, near);
                 }
@@ -160,7 +161,11 @@ impl Reader<'_> {
             for name in left {
                 self.problem(origin(table.span().start), format!("{}.{name}", listener::KEY), "must be set", None);
             }
-            self.config.kafka.listeners.push(listener.named());
+            let listener = listener.named();
+            if files != CertificateFiles::default() {
+                self.config.kafka.listener_certificates.insert(listener.name.clone(), files);
+            }
+            self.config.kafka.listeners.push(listener);
         }
     }
 

@@ -24,15 +24,39 @@ pub struct Tls {
     pub principal_rules: PrincipalRules,
 }
 
+/// The certificate files of one port. What is not set comes from `[tls]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CertificateFiles {
+    /// The certificate chain.
+    pub cert: Option<PathBuf>,
+    /// The private key.
+    pub key: Option<PathBuf>,
+    /// The certificates that the port trusts.
+    pub ca: Option<PathBuf>,
+}
+
 impl Tls {
+    /// The names of the certificate, the key and the CA in `tls.dir`.
+    pub const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
+
+    /// Returns the files of a port: its `own`, or else those of this section.
+    #[must_use]
+    pub fn files_of(&self, own: &CertificateFiles) -> CertificateFiles {
+        let file = |own: &Option<PathBuf>, shared: &Option<PathBuf>, name| {
+            own.clone().or_else(|| shared.clone()).or_else(|| Some(self.dir.as_ref()?.join(name)))
+        };
+        let [cert, key, ca] = Self::FILES;
+        CertificateFiles {
+            cert: file(&own.cert, &self.cert, cert),
+            key: file(&own.key, &self.key, key),
+            ca: file(&own.ca, &self.ca, ca),
+        }
+    }
+
     /// Whether the broker has a certificate.
     #[must_use]
     pub const fn has_certificate(&self) -> bool {
         self.dir.is_some() || self.cert.is_some()
-    }
-
-    pub(super) const fn has_authority(&self) -> bool {
-        self.dir.is_some() || self.ca.is_some()
     }
 }
 
@@ -125,6 +149,10 @@ pub enum Secret {
 }
 
 impl Secret {
+    /// The error for a missing variable. It does not repeat the name, which may be the secret itself.
+    pub(crate) const NOT_SET: &str =
+        "the variable that is named after \"env:\" is not set, or is not UTF-8; name a variable there, not the secret";
+
     /// The error does not repeat the value: it may be the secret itself.
     pub(super) fn read(value: &RawValue<'_>) -> Result<Option<Self>, String> {
         let text = value.as_text().map(lenient::unquoted);
@@ -142,6 +170,8 @@ impl Secret {
 pub struct Oauth {
     /// The file or URL with the issuer's public keys. Without it, no token is accepted.
     pub jwks: Option<String>,
+    /// The certificates that an HTTPS `jwks` is verified with, instead of the system's.
+    pub ca: Option<PathBuf>,
     /// A token's `iss`.
     pub issuer: Option<String>,
     /// A token's `aud` must have one of these.
@@ -154,7 +184,14 @@ pub struct Oauth {
 
 impl Default for Oauth {
     fn default() -> Self {
-        Self { jwks: None, issuer: None, audience: Vec::new(), principal_claim: "sub".into(), clock_skew_seconds: 30 }
+        Self {
+            jwks: None,
+            ca: None,
+            issuer: None,
+            audience: Vec::new(),
+            principal_claim: "sub".into(),
+            clock_skew_seconds: 30,
+        }
     }
 }
 

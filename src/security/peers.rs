@@ -9,11 +9,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use rustls::pki_types::ServerName;
-use rustls::server::ParsedCertificate;
 use tokio::time::{Instant, timeout};
 
+use super::certificates::{BROKER_NAME_IN, Certificates};
 use super::reloaded::Reloaded;
-use super::tls::{self, Certificates};
+use super::{tls, tls_error, trust};
 use crate::config::ClientCertificates;
 use crate::metrics::SecurityMetrics;
 use crate::net::{BoxFuture, Connection, Listener, Network};
@@ -75,10 +75,12 @@ impl Network for SecureNetwork {
                 Ok(connection) => return Ok(connection),
                 Err(error) => error,
             };
-            match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+            match tls_error::cause(&error) {
                 // The connection has ended, as when that broker stops: nothing is wrong with TLS.
                 None => tracing::debug!(peer = address, %error, "a broker went away during a TLS handshake"),
-                Some(rustls::Error::InvalidCertificate(_)) => self.0.failed(address, &error.to_string()),
+                Some(cause @ rustls::Error::InvalidCertificate(_)) => {
+                    self.0.failed(address, &tls_error::explain(cause))
+                }
                 Some(_) if *is_optional => {}
                 // A broker without TLS answers with plain HTTP/2.
                 Some(rustls::Error::InvalidMessage(_)) => {
@@ -105,9 +107,8 @@ impl Shared {
             Callers::All if is_tls => Ok(tls::accept(server(ClientCertificates::None)?, connection).await?.0),
             Callers::All => refused("plain bytes came, and the admin port speaks TLS: use https://".to_owned()),
             Callers::Brokers { name, .. } if is_tls => {
-                let (connection, certificate) = tls::accept(server(ClientCertificates::Required)?, connection).await?;
-                let parsed = certificate.as_ref().and_then(|it| ParsedCertificate::try_from(it).ok());
-                match parsed.is_some_and(|parsed| rustls::client::verify_server_name(&parsed, name).is_ok()) {
+                let (connection, certificate) = tls::accept(self.certificates.get().for_brokers()?, connection).await?;
+                match certificate.is_some_and(|it| trust::verify_name(&it, name, BROKER_NAME_IN).is_ok()) {
                     true => Ok(connection),
                     false => {
                         refused("the certificate is not a broker's: it lacks the name in cluster.tls_name".to_owned())

@@ -82,7 +82,7 @@ pub(super) fn secret<T>(
             make(&lenient::decode(&files[0]).map_err(|_| "the file is not UTF-8".to_owned())?)
         }),
         Secret::Env(name) => Reloaded::open(key, Vec::new(), move |_| {
-            make(&std::env::var(&name).map_err(|_| format!("the variable {name} is not set, or not UTF-8"))?)
+            make(&std::env::var(&name).map_err(|_| Secret::NOT_SET.to_owned())?)
         }),
     }
 }

@@ -8,6 +8,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::audit::Audit;
 use super::buckets::Buckets;
+use super::certificates::PortCertificates;
 use super::collector::Collector;
 use super::jwks::Issuer;
 use super::passwords::Passwords;
@@ -15,9 +16,9 @@ use super::peers::{Callers, SecureNetwork};
 use super::principal::{ANONYMOUS, Principal};
 use super::reloaded::{self, Reloaded};
 use super::subject::subject;
-use super::tls::{self, Certificates};
+use super::tls;
 use crate::clock::Clock;
-use crate::config::{ClientCertificates, Config, Mechanism, PeerTls, PrincipalRules};
+use crate::config::{CertificateFiles, ClientCertificates, Config, Listener, Mechanism, PeerTls, PrincipalRules};
 use crate::metrics::SecurityMetrics;
 use crate::net::{Connection, Network};
 
@@ -29,7 +30,7 @@ const DAY_SECONDS: i64 = 86_400;
 
 /// What a broker needs to tell who a client or another broker is.
 pub struct Security {
-    certificates: Option<Arc<Reloaded<Certificates>>>,
+    certificates: PortCertificates,
     rules: PrincipalRules,
     pub(super) passwords: Passwords,
     pub(super) issuer: Option<Issuer>,
@@ -63,10 +64,11 @@ impl Security {
     /// # Errors
     /// Which key names what cannot be used, and why.
     pub fn open(config: &Config, network: &Arc<dyn Network>, clock: &Arc<dyn Clock>) -> Result<Self, String> {
-        let (certificates, metrics) = (Certificates::open(config)?.map(Arc::new), SecurityMetrics::default());
-        let secure = |callers: Option<Callers>| {
+        let (certificates, metrics) = (PortCertificates::open(config)?, SecurityMetrics::default());
+        let secure = |callers: Option<Callers>, own: &CertificateFiles| {
             let Some(callers) = callers else { return Ok(Arc::clone(network)) };
-            let certificates = certificates.clone().ok_or("tls: TLS is asked for, and there is no certificate")?;
+            let certificates =
+                certificates.of(own).cloned().ok_or("tls: TLS is asked for, and there is no certificate")?;
             let secure = SecureNetwork::new(Arc::clone(network), certificates, callers, metrics.clone());
             Ok::<Arc<dyn Network>, String>(Arc::new(secure))
         };
@@ -77,7 +79,7 @@ impl Security {
                 is_optional: how == PeerTls::Optional,
             }),
         };
-        let issuer = Issuer::open(&config.oauth, network)?;
+        let issuer = Issuer::open(&config.oauth)?;
         let mut mechanisms = config.security.mechanisms.clone();
         mechanisms.retain(|mechanism| *mechanism != Mechanism::OauthBearer || issuer.is_some());
         let token = config.admin.token.as_ref().map(|place| reloaded::secret("admin.token", place, str::to_owned));
@@ -85,9 +87,9 @@ impl Security {
         let knows_users =
             listeners.iter().any(|it| it.authenticates() || it.client_certificates != ClientCertificates::None);
         Ok(Self {
-            peer_network: secure(brokers)?,
-            admin_network: secure(config.admin.tls.then_some(Callers::All))?,
-            collector: Collector::open(config, network)?.map(Arc::new),
+            peer_network: secure(brokers, &config.cluster.certificate)?,
+            admin_network: secure(config.admin.tls.then_some(Callers::All), &config.admin.certificate)?,
+            collector: Collector::open(config)?.map(Arc::new),
             certificates,
             rules: config.tls.principal_rules.clone(),
             passwords: Passwords::open(config.security.admin_password.as_ref())?,
@@ -140,6 +142,24 @@ impl Security {
         connection: Connection,
         clients: ClientCertificates,
     ) -> io::Result<(Connection, Option<String>)> {
+        self.accept_with(&CertificateFiles::default(), connection, clients).await
+    }
+
+    /// As [`Security::accept`], for a listener that may have its own certificate.
+    pub(crate) async fn accept_on(
+        &self,
+        listener: &Listener,
+        connection: Connection,
+    ) -> io::Result<(Connection, Option<String>)> {
+        self.accept_with(&self.certificates.files_of(listener), connection, listener.client_certificates).await
+    }
+
+    async fn accept_with(
+        &self,
+        own: &CertificateFiles,
+        connection: Connection,
+        clients: ClientCertificates,
+    ) -> io::Result<(Connection, Option<String>)> {
         let refused = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
         let (connection, is_tls) = tls::begins_with_tls(connection).await?;
         if !is_tls {
@@ -147,7 +167,7 @@ impl Security {
                 "plain bytes came, and this port speaks TLS: the client needs security.protocol=SSL or SASL_SSL",
             ));
         }
-        let certificates = self.certificates.as_ref().ok_or_else(|| refused("this broker has no certificate"))?;
+        let certificates = self.certificates.of(own).ok_or_else(|| refused("this broker has no certificate"))?;
         let (connection, certificate) = tls::accept(certificates.get().server(clients)?, connection).await?;
         let subject =
             certificate.map(|it| subject(&it).ok_or_else(|| refused("the certificate's subject cannot be read")));
@@ -157,9 +177,10 @@ impl Security {
     /// The principal of a certificate's subject; `None` if no rule gives it a name.
     #[must_use]
     pub fn principal_of_subject(&self, subject: &str) -> Option<Principal> {
+        // cert-manager issues certificates with an empty subject, which are `User:` in Kafka too.
         self.rules
             .name_of(subject)
-            .filter(|name| !name.is_empty() && crate::machine::access::is_plain_name(name))
+            .filter(|name| (!name.is_empty() || subject.is_empty()) && crate::machine::access::is_plain_name(name))
             .map(|name| self.principal(&name))
     }
 
@@ -168,7 +189,7 @@ impl Security {
         let has_secrets = self.passwords.admin.is_some()
             || self.admin_token.is_some()
             || self.collector.as_deref().is_some_and(Collector::has_secret);
-        if self.certificates.is_none() && self.issuer.is_none() && !has_secrets {
+        if self.certificates.all().next().is_none() && self.issuer.is_none() && !has_secrets {
             return;
         }
         let files = async {
@@ -193,28 +214,29 @@ impl Security {
     /// Returns how many sets of files cannot be used. Blocks.
     fn reload(&self) -> i64 {
         let reloaded = [
-            self.certificates.as_ref().map(|it| it.reload()),
             self.passwords.admin.as_ref().map(Reloaded::reload),
             self.admin_token.as_ref().map(Reloaded::reload),
             self.issuer.as_ref().map(Issuer::reload),
             self.collector.as_deref().map(Collector::reload),
         ];
-        reloaded.into_iter().map(|is_used| i64::from(is_used == Some(false))).sum()
+        let certificates = self.certificates.all().map(|it| Some(it.reload()));
+        reloaded.into_iter().chain(certificates).map(|is_used| i64::from(is_used == Some(false))).sum()
     }
 
     fn note_expiry(&self, warned_on: &mut Option<i64>) {
-        let Some(expiry) = self.certificates.as_ref().map(|it| it.get().expiry) else { return };
+        let Some(first) = self.certificates.all().map(Reloaded::get).min_by_key(|it| it.expiry) else { return };
+        let (expiry, file) = (first.expiry, first.path.display());
         self.metrics.certificate_expiry.set(expiry);
         let left = expiry - self.clock.now().0 / 1000;
         let days = left.div_euclid(DAY_SECONDS);
         if left < WARN_WITHIN_SECONDS && warned_on.replace(days) != Some(days) {
             if left < 0 {
                 tracing::warn!(
-                    days_left = days,
+                    days_left = days, %file,
                     "this broker's certificate has expired, and clients refuse it: replace its files"
                 );
             } else {
-                tracing::warn!(days_left = days, "this broker's certificate expires soon: replace its files");
+                tracing::warn!(days_left = days, %file, "this broker's certificate expires soon: replace its files");
             }
         }
     }

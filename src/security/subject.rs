@@ -1,66 +1,51 @@
-//! What is read of an X.509 certificate besides its validity: its subject, and its end.
+//! A certificate's subject as Java's `X500Principal.getName()` prints it (RFC 2253), so that Kafka's ACLs and mapping
+//! rules apply unchanged.
 
 use std::fmt::Write as _;
 
-use yasna::models::ObjectIdentifier;
-use yasna::parse_der;
+use x509_parser::asn1_rs::{Any, Tag, ToDer as _};
+use x509_parser::prelude::{AttributeTypeAndValue, X509Name};
 
-/// The attributes that RFC 2253 has words for.
-const KEYWORDS: [(&[u64], &str); 9] = [
-    (&[2, 5, 4, 3], "CN"),
-    (&[2, 5, 4, 6], "C"),
-    (&[2, 5, 4, 7], "L"),
-    (&[2, 5, 4, 8], "ST"),
-    (&[2, 5, 4, 9], "STREET"),
-    (&[2, 5, 4, 10], "O"),
-    (&[2, 5, 4, 11], "OU"),
-    (&[0, 9, 2342, 19_200_300, 100, 1, 1], "UID"),
-    (&[0, 9, 2342, 19_200_300, 100, 1, 25], "DC"),
+use super::x509;
+
+/// The attributes that RFC 2253 has keywords for.
+const KEYWORDS: [(&str, &str); 9] = [
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
 ];
-/// Places in a certificate's fields, after its version (RFC 5280, 4.1).
-const VALIDITY: usize = 3;
-const SUBJECT: usize = 4;
-const VERSION_TAG: u8 = 0xa0;
 
-fn sequence(der: &[u8]) -> Option<Vec<Vec<u8>>> {
-    parse_der(der, |reader| reader.collect_sequence_of(|item| item.read_der())).ok()
-}
-
-fn field(certificate: &[u8], place: usize) -> Option<Vec<u8>> {
-    let fields = sequence(sequence(certificate)?.first()?)?;
-    fields.into_iter().skip_while(|field| field.first() == Some(&VERSION_TAG)).nth(place)
-}
-
-/// When a certificate expires, in seconds since the Unix epoch.
-pub(super) fn expiry(certificate: &[u8]) -> Option<i64> {
-    let end = sequence(&field(certificate, VALIDITY)?)?.pop()?;
-    let short = parse_der(&end, |reader| reader.read_utctime()).map(|time| time.datetime().unix_timestamp());
-    let long = || parse_der(&end, |reader| reader.read_generalized_time()).map(|time| time.datetime().unix_timestamp());
-    short.or_else(|_| long()).ok()
-}
-
-/// A certificate's subject as Java prints it (RFC 2253), so that ACLs and rules from Kafka fit.
 pub(super) fn subject(certificate: &[u8]) -> Option<String> {
+    distinguished_name(x509::parse(certificate)?.subject())
+}
+
+pub(super) fn distinguished_name(name: &X509Name<'_>) -> Option<String> {
     let mut parts = Vec::new();
-    for set in sequence(&field(certificate, SUBJECT)?)?.iter().rev() {
-        let attributes = yasna::parse_ber(set, |reader| reader.collect_set_of(|item| item.read_der())).ok()?;
-        parts.push(attributes.iter().map(|der| attribute(der)).collect::<Option<Vec<_>>>()?.join("+"));
+    for rdn in name.iter_rdn() {
+        parts.push(rdn.iter().map(attribute).collect::<Option<Vec<_>>>()?.join("+"));
     }
+    parts.reverse();
     Some(parts.join(","))
 }
 
-fn attribute(der: &[u8]) -> Option<String> {
-    let [kind, value] = &sequence(der)?[..] else { return None };
-    let kind: ObjectIdentifier = parse_der(kind, |reader| reader.read_oid()).ok()?;
-    let keyword = KEYWORDS.iter().find(|(known, _)| *known == kind.components().as_slice()).map(|(_, word)| *word);
-    let tagged = parse_der(value, |reader| reader.read_tagged_der()).ok()?;
-    let mut out = keyword.map_or_else(|| kind.to_string(), str::to_owned) + "=";
-    let Some(text) = tagged.as_str().filter(|_| keyword.is_some()) else {
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let oid = dotted(attribute.attr_type().as_bytes())?;
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
+    let mut out = format!("{}=", keyword.unwrap_or(&oid));
+    let Some(text) = keyword.and_then(|_| text(attribute.attr_value())) else {
         out.push('#');
-        value.iter().try_for_each(|byte| write!(out, "{byte:02x}")).ok()?;
+        attribute.attr_value().to_der_vec().ok()?.iter().try_for_each(|byte| write!(out, "{byte:02x}")).ok()?;
         return Some(out);
     };
-    let inner = text.len() - text.trim_start_matches(' ').len()..text.trim_end_matches(' ').len();
+
+    let padding = [' ', '\r'];
+    let inner = text.len() - text.trim_start_matches(padding).len()..text.trim_end_matches(padding).len();
     for (at, c) in text.char_indices() {
         match c {
             '\0' => out.push_str("\\00"),
@@ -71,11 +56,47 @@ fn attribute(der: &[u8]) -> Option<String> {
     Some(out)
 }
 
+/// Prints an OID. The parser's own printing is wrong from 2.40 on and for arcs above 64 bits, such as UUIDs.
+fn dotted(encoded: &[u8]) -> Option<String> {
+    let decode =
+        |arc: &[u8]| arc.iter().try_fold(0_u128, |value, byte| Some(value.checked_mul(128)? | u128::from(byte & 0x7f)));
+    let mut arcs = encoded.split_inclusive(|byte| byte & 0x80 == 0).map(decode);
+    // The first two arcs share a number (X.690, section 8.19.4).
+    let first = arcs.next()??;
+    let top = (first / 40).min(2);
+    arcs.try_fold(format!("{top}.{}", first - 40 * top), |text, arc| Some(format!("{text}.{}", arc?)))
+}
+
+/// Decodes the string types that Java prints as text.
+fn text(value: &Any<'_>) -> Option<String> {
+    match value.tag() {
+        Tag::Utf8String => Some(String::from_utf8_lossy(value.data).into_owned()),
+        Tag::PrintableString | Tag::T61String | Tag::Ia5String | Tag::GeneralString => {
+            Some(value.data.iter().copied().map(char::from).collect())
+        }
+        Tag::BmpString => {
+            let (units, []) = value.data.as_chunks() else { return None };
+            Some(String::from_utf16_lossy(&units.iter().copied().map(u16::from_be_bytes).collect::<Vec<_>>()))
+        }
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, date_time_ymd};
 
     use super::*;
+
+    #[test]
+    fn large_arcs_are_printed_in_decimal() {
+        assert_eq!(dotted(&[0x88, 0x37, 0x01]).unwrap(), "2.999.1");
+        assert_eq!(
+            dotted(&[[0x69, 0x81].as_slice(), &[0x80; 9], &[0]].concat()).unwrap(),
+            format!("2.25.{}", 1_u128 << 70)
+        );
+        assert_eq!(dotted(&[[0x69].as_slice(), &[0xff; 19], &[0]].concat()), None);
+    }
 
     #[test]
     fn a_subject_is_written_from_its_end_with_separators_escaped() {
@@ -89,7 +110,7 @@ mod tests {
             let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
             let der = certificate.der();
             assert_eq!(subject(der).unwrap(), r"CN=ann\,OU\=admins,O=\ Shop\, Köln\ ,1.2.840.113549.1.9.1=#0c03614062");
-            assert_eq!(expiry(der), Some(params.not_after.unix_timestamp()));
+            assert_eq!(x509::expiry(&x509::parse(der).unwrap()), params.not_after.unix_timestamp());
             assert!((0..der.len()).all(|end| subject(&der[..end]).is_none()));
         }
     }

@@ -1,138 +1,38 @@
-//! TLS: certificates from PEM files, and handshakes on connections of the network seam.
+//! TLS client configurations, and handshakes on connections of the network seam.
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{CipherSuite, ClientConfig, ServerConfig};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::reloaded::{self, Reloaded};
-use super::subject;
-use crate::config::{ClientCertificates, Config, PeerTls, Tls, lenient};
+use super::identity::Identity;
+use super::trust::{ServerCheck, ServerVerifier, TrustStore};
+use super::x509::{self, CommonName};
+use super::{pem, reloaded, tls_error};
+use crate::config::{CertificateFiles, Config, Tls};
 use crate::net::{Connection, PeerClosed};
 
 /// The names of the files in `tls.dir`: the certificate, its key, and the authority.
-pub const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
+pub const FILES: [&str; 3] = Tls::FILES;
 /// The first byte of every TLS connection.
 const HANDSHAKE: u8 = 0x16;
 /// rustls reads 4 KiB at a time: without a buffer before it, each is a system call.
 const READ_BYTES: usize = 64 << 10;
 
-type Chain = Vec<CertificateDer<'static>>;
-
-/// What is made of this broker's certificate files.
-pub(super) struct Certificates {
-    anonymous: Arc<ServerConfig>,
-    /// `None` if no listener asks for certificates, and brokers speak no TLS.
-    mutual: Option<Mutual>,
-    /// When the certificate expires, in seconds since the Unix epoch.
-    pub(super) expiry: i64,
-}
-
-struct Mutual {
-    wanted: Arc<ServerConfig>,
-    required: Arc<ServerConfig>,
-    to_brokers: Arc<ClientConfig>,
-}
-
-impl Certificates {
-    /// Reads the files that the configuration names, if any. Blocks.
-    pub(super) fn open(config: &Config) -> Result<Option<Reloaded<Self>>, String> {
-        let [Some(cert), Some(key), ca] = files(&config.tls) else { return Ok(None) };
-        let broker_name = (config.peer_tls() != PeerTls::Off).then(|| server_name(&config.cluster.tls_name));
-        let broker_name = broker_name.transpose().map_err(|why| format!("cluster.tls_name: {why}"))?;
-        let asks = config.kafka.all_listeners().iter().any(|it| it.client_certificates != ClientCertificates::None);
-        let ca = ca.filter(|_| asks || broker_name.is_some());
-        let paths: Vec<PathBuf> = [cert, key].into_iter().chain(ca).collect();
-        Reloaded::open("tls", paths.clone(), move |files| Self::parse(&paths, files, broker_name.as_ref())).map(Some)
-    }
-
-    fn parse(paths: &[PathBuf], files: &[Vec<u8>], broker_name: Option<&ServerName<'_>>) -> Result<Self, String> {
-        let (chain, key) = (parse_chain(&paths[0], &files[0])?, parse_key(&paths[1], &files[1])?);
-        let (cert_path, key_path) = (paths[0].display(), paths[1].display());
-        let expiry = subject::expiry(&chain[0]).ok_or_else(|| format!("{cert_path} has a broken certificate"))?;
-        let server = |clients: Arc<dyn ClientCertVerifier>| {
-            let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-            let made = builder
-                .and_then(|it| it.with_client_cert_verifier(clients).with_single_cert(chain.clone(), key.clone_key()));
-            let mut made = made.map_err(|error| format!("{key_path} is no usable key of {cert_path}: {error}"))?;
-            made.ignore_client_order = true;
-            // A resumed session would outlast the end of its client's certificate.
-            made.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
-            made.send_tls13_tickets = 0;
-            Ok::<_, String>(Arc::new(made))
-        };
-        let anonymous = server(WebPkiClientVerifier::no_client_auth())?;
-        let Some(ca) = files.get(2) else { return Ok(Self { anonymous, mutual: None, expiry }) };
-        let roots = Arc::new(parse_roots(&paths[2], ca)?);
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
-        let required = clients.clone().build().map_err(|error| error.to_string())?;
-        if let Some(name) = broker_name {
-            check_as_broker(&chain, &roots, &*required, name).map_err(|why| {
-                format!("other brokers would refuse {cert_path}: {why}. They need one that {} has signed, for servers and for clients, and for the name in cluster.tls_name", paths[2].display())
-            })?;
-        }
-        let mutual = Mutual {
-            wanted: server(clients.allow_unauthenticated().build().map_err(|error| error.to_string())?)?,
-            required: server(required)?,
-            to_brokers: client(roots, Some((chain.clone(), key.clone_key())))?,
-        };
-        Ok(Self { anonymous, mutual: Some(mutual), expiry })
-    }
-
-    /// How to take a connection. Without an authority no client could be checked, so none is taken that would have to be.
-    pub(super) fn server(&self, clients: ClientCertificates) -> io::Result<Arc<ServerConfig>> {
-        Ok(Arc::clone(match clients {
-            ClientCertificates::None => &self.anonymous,
-            ClientCertificates::Wanted => &self.mutual()?.wanted,
-            ClientCertificates::Required => &self.mutual()?.required,
-        }))
-    }
-
-    pub(super) fn to_brokers(&self) -> io::Result<Arc<ClientConfig>> {
-        Ok(Arc::clone(&self.mutual()?.to_brokers))
-    }
-
-    fn mutual(&self) -> io::Result<&Mutual> {
-        self.mutual.as_ref().ok_or_else(|| io::Error::other("tls.ca is not set"))
-    }
-}
-
-/// The files that a configuration names, in the order of [`FILES`].
-pub(crate) fn files(tls: &Tls) -> [Option<PathBuf>; 3] {
-    let path = |named: &Option<PathBuf>, name| named.clone().or_else(|| Some(tls.dir.as_ref()?.join(name)));
-    [path(&tls.cert, FILES[0]), path(&tls.key, FILES[1]), path(&tls.ca, FILES[2])]
-}
-
 /// When each certificate of a file expires, in seconds since the Unix epoch. Blocks.
 pub(crate) fn expiries(path: &Path) -> Result<Vec<i64>, String> {
-    let all = parse_chain(path, &reloaded::read(path)?)?.iter().map(|it| subject::expiry(it)).collect::<Option<_>>();
+    let all = parse_trusted(path, &reloaded::read(path)?, &[pem::SERVER_AUTH, pem::CLIENT_AUTH])?;
+    let all: Option<_> = all.iter().map(|der| Some(x509::expiry(&x509::parse(der)?))).collect();
     all.ok_or_else(|| format!("{} has a broken certificate", path.display()))
 }
 
-fn check_as_broker(
-    chain: &Chain,
-    roots: &Arc<RootCertStore>,
-    as_client: &dyn ClientCertVerifier,
-    name: &ServerName<'_>,
-) -> Result<(), String> {
-    let as_server = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), provider()).build();
-    let (as_server, now) = (as_server.map_err(|error| error.to_string())?, UnixTime::now());
-    as_server.verify_server_cert(&chain[0], &chain[1..], name, &[], now).map_err(|error| error.to_string())?;
-    as_client.verify_client_cert(&chain[0], &chain[1..], now).map(drop).map_err(|error| error.to_string())
-}
-
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     #[expect(deprecated, reason = "it has no post-quantum key exchange, which `docs/security.md` says")]
     let mut provider = rustls::crypto::ring::default_provider();
     // The fastest that all clients have comes first.
@@ -140,71 +40,96 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// The text of a PEM file, however an editor has saved it.
-fn pem(path: &Path, bytes: &[u8]) -> Result<String, String> {
-    let text = lenient::decode(bytes).ok().filter(|text| text.contains("-----BEGIN"));
-    let text = text
-        .ok_or_else(|| format!("{} is no PEM file: convert a keystore with `openssl pkcs12 -nodes`", path.display()))?;
-    Ok(text.lines().map(str::trim).collect::<Vec<_>>().join("\n") + "\n")
+/// Returns the certificates of a trust store, of which at least one is valid.
+pub(super) fn parse_trusted(
+    path: &Path,
+    bytes: &[u8],
+    usages: &[&str],
+) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut all = pem::certificates_for(path, bytes, usages)?;
+    all.retain(|der| x509::parse(der).is_some());
+    if all.is_empty() { Err(format!("{} has no valid certificate", path.display())) } else { Ok(all) }
 }
 
-fn parse_chain(path: &Path, bytes: &[u8]) -> Result<Chain, String> {
-    match CertificateDer::pem_slice_iter(pem(path, bytes)?.as_bytes()).collect::<Result<Chain, _>>() {
-        Ok(chain) if chain.is_empty() => Err(format!("{} has no certificate", path.display())),
-        Ok(chain) => Ok(chain),
-        // The error may quote the file, which may hold the key, too.
-        Err(_) => Err(format!("{} is broken, or cut short", path.display())),
-    }
+/// Reads a trust store for verifying servers.
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    parse_trusted(path, &reloaded::read(path)?, &[pem::SERVER_AUTH])
 }
 
-fn parse_key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    let text = pem(path, bytes)?;
-    if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
-        return Err(format!("{} is encrypted: write it without its password with `openssl pkey`", path.display()));
-    }
-    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| format!("{} has no private key", path.display()))
+fn read_identity((cert, key): (&Path, &Path)) -> Result<Identity, String> {
+    Identity::parse((cert, &reloaded::read(cert)?), (key, &reloaded::read(key)?), &provider())
 }
 
-fn parse_roots(path: &Path, bytes: &[u8]) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    match roots.add_parsable_certificates(parse_chain(path, bytes)?) {
-        (0, _) => Err(format!("{} has no valid certificate", path.display())),
-        _ => Ok(roots),
-    }
+fn system_certificates() -> Vec<CertificateDer<'static>> {
+    rustls_native_certs::load_native_certs().certs
 }
 
-fn client(
-    roots: Arc<RootCertStore>,
-    own: Option<(Chain, PrivateKeyDer<'static>)>,
-) -> Result<Arc<ClientConfig>, String> {
+pub(super) fn trust_store(listed: Vec<CertificateDer<'static>>) -> Arc<TrustStore> {
+    Arc::new(TrustStore::new(listed, provider().signature_verification_algorithms))
+}
+
+pub(super) fn client(verifier: ServerVerifier, own: Option<&Identity>) -> Result<Arc<ClientConfig>, String> {
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);
+    let builder = builder.map_err(|error| error.to_string())?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     Ok(Arc::new(match own {
-        Some((chain, key)) => builder
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| format!("the key is not the certificate's: {error}"))?,
+        Some(own) => builder.with_client_cert_resolver(own.resolver()),
         None => builder.with_no_client_auth(),
     }))
 }
 
-/// How a client connects: it trusts the authorities in `ca`, or else the system's, and shows a certificate with its key
-/// if it has one. Blocks.
+/// How a client connects: it trusts the certificates in `ca`, or else the system's, and presents a certificate with its
+/// key if it has one. Blocks.
 ///
 /// # Errors
 /// Which file cannot be used, and why.
 pub fn client_config(ca: Option<&Path>, own: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>, String> {
-    let roots = match ca {
-        Some(ca) => parse_roots(ca, &reloaded::read(ca)?)?,
-        None => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            roots
-        }
-    };
-    let read = |(cert, key): (&Path, &Path)| {
-        Ok::<_, String>((parse_chain(cert, &reloaded::read(cert)?)?, parse_key(key, &reloaded::read(key)?)?))
-    };
-    client(Arc::new(roots), own.map(read).transpose()?)
+    profile_config(ca, own, true)
+}
+
+/// As [`client_config`], for a client profile, which may turn off the host name check.
+pub(crate) fn profile_config(
+    ca: Option<&Path>,
+    own: Option<(&Path, &Path)>,
+    checks_host: bool,
+) -> Result<Arc<ClientConfig>, String> {
+    let trust = trust_store(ca.map_or_else(|| Ok(system_certificates()), read_certificates)?);
+    // Public CAs do not validate a CN as a host name.
+    let common_name = if ca.is_some() { CommonName::Always } else { CommonName::Never };
+    let check = if checks_host { ServerCheck::Full(common_name) } else { ServerCheck::AnyName };
+    client(ServerVerifier { trust, check, own: None }, own.map(read_identity).transpose()?.as_ref())
+}
+
+/// How the console and diagnostics connect to the port of this machine's broker that has the files `own`, and to the same
+/// port of other brokers. With `presents_certificate`, they authenticate as the broker. Blocks.
+pub(crate) fn local_config(
+    config: &Config,
+    own: &CertificateFiles,
+    presents_certificate: bool,
+) -> Result<Arc<ClientConfig>, String> {
+    let files = config.tls.files_of(own);
+    let ca = files.ca.as_deref().filter(|ca| ca.exists());
+    let mut trusted = ca.map(read_certificates).transpose()?.unwrap_or_default();
+    // A port's own certificate may be a public one, which the CA for clients has not signed.
+    let is_public = ca.is_none() || own.cert.is_some();
+    if is_public {
+        trusted.extend(system_certificates());
+    }
+
+    // Diagnostics may run as a user who cannot read these files.
+    let identity = files.cert.as_deref().zip(files.key.as_deref()).map(read_identity);
+    let identity = if presents_certificate { identity.transpose()? } else { identity.and_then(Result::ok) };
+    let chain = identity.as_ref().map(Identity::chain).unwrap_or_default();
+    trusted.extend_from_slice(chain);
+
+    let check = ServerCheck::Full(if is_public { CommonName::InV1 } else { CommonName::Always });
+    let verifier = ServerVerifier { trust: trust_store(trusted), check, own: chain.first().cloned() };
+    client(verifier, identity.as_ref().filter(|_| presents_certificate))
+}
+
+/// Accepts any server certificate: only for probes, which send no secret.
+pub(crate) fn unverified_config() -> Result<Arc<ClientConfig>, String> {
+    client(ServerVerifier { trust: trust_store(Vec::new()), check: ServerCheck::AnyCertificate, own: None }, None)
 }
 
 /// A host as certificates name it.
@@ -228,7 +153,11 @@ pub(super) async fn accept(
     connection: Connection,
 ) -> io::Result<(Connection, Option<CertificateDer<'static>>)> {
     let Connection { reader, writer, peer, probe } = connection;
-    let stream = Box::pin(TlsAcceptor::from(config).accept(tokio::io::join(reader, writer))).await?;
+    let accepted = Box::pin(TlsAcceptor::from(config).accept(tokio::io::join(reader, writer))).await;
+    let stream = accepted.map_err(|error| match tls_error::cause(&error) {
+        Some(cause) => io::Error::new(error.kind(), tls_error::explain(cause)),
+        None => error,
+    })?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
     Ok((split(stream, peer, probe), certificate))
 }

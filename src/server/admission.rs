@@ -128,14 +128,13 @@ async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option
     };
     if listener.config.protocol.has_tls() {
         let subject;
-        (client.connection, subject) =
-            match security.accept(client.connection, listener.config.client_certificates).await {
-                Ok(accepted) => accepted,
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    return refused(&client.session, format!("TLS: {error}"));
-                }
-                Err(error) => return Err(error.into()),
-            };
+        (client.connection, subject) = match security.accept_on(&listener.config, client.connection).await {
+            Ok(accepted) => accepted,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return refused(&client.session, format!("TLS: {error}"));
+            }
+            Err(error) => return Err(error.into()),
+        };
         // As in Kafka, SASL says who the client is, even if it has shown a certificate.
         if let Some(subject) = subject.filter(|_| !listener.config.protocol.has_sasl()) {
             let Some(principal) = security.principal_of_subject(&subject) else {

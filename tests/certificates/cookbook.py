@@ -140,15 +140,9 @@ SUPPORTED = [
     Recipe("openssl: P-384", 'root "$P384" -sha384; request "$P384"; sign -sha384'),
     Recipe("openssl: P-384 with SHA-256", 'root "$P384"; request "$P384"; sign -sha256'),
     Recipe("openssl: Ed25519", "root ed25519; request ed25519; sign"),
-    Recipe("openssl: P-256 with SHA-512", 'root "$P256" -sha512; request "$P256"; sign -sha512'),
-    Recipe("openssl: P-384 with SHA-512", 'root "$P384" -sha512; request "$P384"; sign -sha512'),
     Recipe(
         "openssl: RSA-PSS signature, salt as long as the digest",
         f"{RSA_ROOT}; request; sign {PSS} -sigopt rsa_pss_saltlen:digest; shows tls.crt rsassaPss",
-    ),
-    Recipe(
-        "openssl: RSA-PSS signature, longest salt (the default of OpenSSL 3.0)",
-        f"{RSA_ROOT}; request; sign {PSS} -sigopt rsa_pss_saltlen:max; shows tls.crt rsassaPss",
     ),
     Recipe("openssl: root that signed itself with SHA-1", f"{RSA_ROOT} -sha1; request; sign"),
     Recipe(
@@ -265,6 +259,18 @@ UNSUPPORTED = [
         sent_by_clients=False,
     ),
     Recipe("openssl: SHA-1 signature", f"{RSA_ROOT}; request; sign -sha1", cause="SHA-1", in_own_key=False),
+    Recipe(
+        "openssl: ECDSA signature with SHA-512",
+        'root "$P384" -sha512; request "$P384"; sign -sha512',
+        cause="SHA-512",
+        in_own_key=False,
+    ),
+    Recipe(
+        "openssl: RSA-PSS signature, longest salt",
+        f"{RSA_ROOT}; request; sign {PSS} -sigopt rsa_pss_saltlen:max; shows tls.crt rsassaPss",
+        cause="rsa_pss_saltlen",
+        in_own_key=False,
+    ),
     Recipe("openssl: encrypted PKCS#8 key", ENCRYPT.format("pkey", "-aes256 -passout pass:secret"), cause="encrypted"),
     Recipe("openssl: encrypted SEC1 key", ENCRYPT.format("ec", "-aes256 -passout pass:secret"), cause="encrypted"),
 ]

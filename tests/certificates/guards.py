@@ -180,7 +180,8 @@ class Catalog:
         self.add("the right CN, and only an IP address as SAN", issue("localhost", self.root, address), ALL - BROKER)
         self.add("without cluster.tls_name", issue("leaf", self.root, hosts("localhost")), ALL - BROKER)
         self.add("cluster.tls_name only as CN", issue(BROKER_NAME, self.root, NOT_CA), nameless)
-        self.add("v1, cluster.tls_name as CN", issue(BROKER_NAME, self.root), nameless)
+        # X.509 v1 has no other place for a name.
+        self.add("v1, cluster.tls_name as CN", issue(BROKER_NAME, self.root), nameless | BROKER)
 
 
 def verdict(accepted: bool) -> str:

@@ -8,7 +8,7 @@ use super::code::{Source, words};
 
 /// Files that only show the configuration to clients. A key must be read elsewhere, too.
 const SHOWN_PLACES: &[&str] = &["config/", "server/configs.rs", "cli/config.rs"];
-/// Keys that a method of the configuration reads, and that method, whose callers count.
+/// Keys that are read through a method or a field of the configuration, whose users count.
 const READ_THROUGH: &[(&str, &str)] = &[
     ("kafka.listen", "kafka.all_listeners"),
     ("kafka.advertise", "kafka.all_listeners"),
@@ -16,6 +16,18 @@ const READ_THROUGH: &[(&str, &str)] = &[
     ("kafka.client_certificates", "kafka.all_listeners"),
     ("cluster.advertise", "cluster.advertised"),
     ("cluster.tls", "config.peer_tls"),
+    ("kafka.cert", "kafka.certificate_of"),
+    ("kafka.key", "kafka.certificate_of"),
+    ("kafka.ca", "kafka.certificate_of"),
+    ("cluster.cert", "cluster.certificate"),
+    ("cluster.key", "cluster.certificate"),
+    ("cluster.ca", "cluster.certificate"),
+    ("admin.cert", "admin.certificate"),
+    ("admin.key", "admin.certificate"),
+    ("tls.dir", "tls.files_of"),
+    ("tls.cert", "tls.files_of"),
+    ("tls.key", "tls.files_of"),
+    ("tls.ca", "tls.files_of"),
 ];
 const METRICS: &str = "metrics.rs";
 

@@ -4,11 +4,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::{CertificateError, ClientConfig};
+use rustls::{AlertDescription, CertificateError, ClientConfig};
 
 use super::error::ClientError;
 use crate::config::{Mechanism, lenient};
 use crate::protocol::api::ApiKey;
+use crate::security::tls_error;
 
 /// How a client gets into a cluster. The default has neither TLS nor a login.
 #[derive(Clone, Default)]
@@ -52,7 +53,11 @@ impl Login {
 /// # Errors
 /// Why the file cannot be used, without any of its content.
 pub fn read_secret(file: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let bytes = std::fs::read(file).map_err(|error| match file.to_string_lossy().starts_with("env:") {
+        // What follows may be the password itself.
+        true => "a file is wanted, not env:NAME: name one, or set OTTLA_PASSWORD".to_owned(),
+        false => format!("{}: {error}", file.display()),
+    })?;
     secret(&bytes).map_err(|why| format!("{} {why}", file.display()))
 }
 
@@ -70,23 +75,34 @@ pub fn secret(bytes: &[u8]) -> Result<String, &'static str> {
 
 /// Makes a failure of TLS final, and says what to do about it. Other errors pass.
 pub(super) fn refusal_of_tls(error: ClientError) -> ClientError {
-    use CertificateError::{BadSignature, NotValidForName, NotValidForNameContext, UnknownIssuer};
+    use CertificateError::{
+        BadSignature, ExpiredContext, NotValidForName, NotValidForNameContext, NotValidYetContext, UnknownIssuer,
+    };
     let (ClientError::Io { broker, source } | ClientError::Handshake { broker, source }) = &error else { return error };
-    let Some(cause) = source.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) else { return error };
+    let Some(cause) = tls_error::cause(source) else { return error };
+    let (what, why) = (format!("TLS with broker {broker}"), tls_error::explain(cause));
     let advice = match cause {
+        // These name their fix.
+        rustls::Error::InvalidCertificate(CertificateError::Other(_)) => return ClientError::Denied { what, why },
         rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
             "name the authority that has signed the broker's certificate with --tls-ca FILE"
         }
         rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
             "use a name that the broker's certificate has, or make one for this name with `ottla cluster certs`"
         }
-        rustls::Error::InvalidCertificate(_) => "check this machine's clock, or give the broker a new certificate",
+        rustls::Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. }) => {
+            "check this machine's clock, or give the broker a new certificate"
+        }
+        rustls::Error::InvalidCertificate(_) => "give the broker a new certificate",
+        rustls::Error::AlertReceived(AlertDescription::HandshakeFailure) => {
+            "the broker may want a certificate (--cert FILE --tls-key FILE), or its own has an unsupported key, such as P-521"
+        }
         rustls::Error::AlertReceived(_) => {
             "the broker may want a valid certificate of an authority that it trusts: --cert FILE --tls-key FILE"
         }
         _ => "if this port has no TLS, give --security-protocol PLAINTEXT or SASL_PLAINTEXT",
     };
-    ClientError::Denied { what: format!("TLS with broker {broker}"), why: format!("{cause}; {advice}") }
+    ClientError::Denied { what, why: format!("{why}; {advice}") }
 }
 
 impl Credentials {

@@ -87,6 +87,7 @@ mod tests {
             shortcut: Shortcut { advertised: String::new(), bound: String::new() },
             has_tls: false,
             is_public,
+            certificate: crate::config::CertificateFiles::default(),
         })
     }
 

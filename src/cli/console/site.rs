@@ -1,14 +1,13 @@
 //! What the console knows of its broker: its names, and the listeners through which it is a client.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::broker::Broker;
 use crate::cli::client::{Client, Credentials, Login, Shortcut};
 use crate::cli::connect::Failure;
-use crate::config::{ClientCertificates, Config, Mechanism};
-use crate::security::tls::client_config;
+use crate::config::{CertificateFiles, ClientCertificates, Config, Mechanism};
+use crate::security::tls::local_config;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Site {
@@ -31,7 +30,7 @@ pub(super) struct Site {
     /// Whether any listener asks who its clients are, be it by a certificate.
     pub(super) knows_users: bool,
     pub(super) mechanisms: Vec<Mechanism>,
-    pub(super) authority: Option<PathBuf>,
+    pub(super) config: Config,
 }
 
 /// A listener of this broker.
@@ -40,6 +39,7 @@ pub(super) struct Entrance {
     pub(super) shortcut: Shortcut,
     pub(super) has_tls: bool,
     pub(super) is_public: bool,
+    pub(super) certificate: CertificateFiles,
 }
 
 impl Site {
@@ -53,12 +53,16 @@ impl Site {
             let (it, (_, bound)) = usable.into_iter().find(|(it, _)| it.config.protocol.has_sasl() == has_sasl)?;
             let shortcut = Shortcut { advertised: it.advertised.to_string(), bound: reachable(*bound).to_string() };
             let is_public = !bound.ip().to_canonical().is_loopback();
-            Some(Entrance { shortcut, has_tls: it.config.protocol.has_tls(), is_public })
+            Some(Entrance {
+                shortcut,
+                has_tls: it.config.protocol.has_tls(),
+                is_public,
+                certificate: config.kafka.certificate_of(&it.config),
+            })
         };
         let advertised = listeners().map(|(it, _)| &it.advertised);
         let own = advertised.chain(&config.cluster.advertise).chain(&config.admin.listen);
         let is_offered = |it: &&Mechanism| **it != Mechanism::OauthBearer || config.oauth.jwks.is_some();
-        let in_directory = config.tls.dir.as_ref().map(|dir| dir.join("ca.crt"));
         Some(Self {
             cluster: config.cluster.name.clone(),
             broker: config.broker.id.0,
@@ -72,7 +76,7 @@ impl Site {
             closed: entrance(true),
             knows_users: listeners().any(|(it, _)| it.config.authenticates()),
             mechanisms: config.security.mechanisms.iter().filter(is_offered).copied().collect(),
-            authority: config.tls.ca.clone().or(in_directory.filter(|file| file.exists())),
+            config: config.clone(),
         })
     }
 
@@ -88,7 +92,7 @@ impl Site {
         let entrance = if login.is_some() { &self.closed } else { &self.open };
         let entrance =
             entrance.as_ref().ok_or_else(|| Failure::Usage("this broker has no such listener".to_owned()))?;
-        let tls = entrance.has_tls.then(|| client_config(self.authority.as_deref(), None)).transpose();
+        let tls = entrance.has_tls.then(|| local_config(&self.config, &entrance.certificate, false)).transpose();
         let tls = tls.map_err(|problem| Failure::Data { what: "the brokers' authority".to_owned(), problem })?;
         let (credentials, shortcut) = (Credentials { tls, login: login.cloned() }, entrance.shortcut.clone());
         let bootstrap = [shortcut.advertised.clone()];

@@ -1,5 +1,6 @@
 //! Checks the files that close a broker: whether they can be used, how long they last, and which users can read them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use super::finding::{Check, Finding, Seen};
 use crate::cli::host::{LocalBroker, User, now_ms};
 use crate::cli::value::for_shell;
 use crate::clock::{Clock, SystemClock};
-use crate::config::{Audit, Config, Secret};
+use crate::config::{Audit, CertificateFiles, Config, Secret};
 use crate::net::{Network, TokioNetwork};
 use crate::security::{Security, tls};
 
@@ -42,12 +43,23 @@ struct Certificate {
 }
 
 pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
-    let (user, [cert, key, ca]) = (broker.user(), tls::files(&config.tls));
+    let user = broker.user();
+    let listeners = config.kafka.all_listeners().into_iter().map(|listener| config.kafka.certificate_of(&listener));
+    let ports = [CertificateFiles::default(), config.cluster.certificate.clone(), config.admin.certificate.clone()];
+    let ports: Vec<_> = listeners.chain(ports).map(|own| config.tls.files_of(&own)).collect();
+    let distinct =
+        |file: fn(&CertificateFiles) -> Option<PathBuf>| ports.iter().filter_map(file).collect::<BTreeSet<_>>();
+    let (cert, key, ca) = (distinct(|it| it.cert.clone()), distinct(|it| it.key.clone()), distinct(|it| it.ca.clone()));
     let (mut paths, mut unset) = (Vec::from_iter(key), Vec::new());
-    for secret in [&config.security.admin_password, &config.admin.token, &config.admin.otlp_authorization] {
+    let secrets = [
+        ("security.admin_password", &config.security.admin_password),
+        ("admin.token", &config.admin.token),
+        ("admin.otlp_authorization", &config.admin.otlp_authorization),
+    ];
+    for (key, secret) in secrets {
         match secret {
             Some(Secret::File(path)) => paths.push(path.clone()),
-            Some(place @ Secret::Env(_)) => unset.extend(broker.secret(place).err()),
+            Some(place @ Secret::Env(_)) => unset.extend(broker.secret(place).err().map(|why| format!("{key}: {why}"))),
             None => {}
         }
     }
@@ -57,14 +69,14 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
         path,
     };
     // A chain ends with its first certificate that does. Of several authorities, the old one may be on its way out.
-    let own = cert.map(|path| certificate(path, RENEW, i64::min));
-    let authority = ca.filter(|path| path.exists()).map(|path| certificate(path, NEW_AUTHORITY, i64::max));
+    let own = cert.into_iter().map(|path| certificate(path, RENEW, i64::min));
+    let authority = ca.into_iter().filter(|path| path.exists()).map(|path| certificate(path, NEW_AUTHORITY, i64::max));
     Secrets {
         user: user.name(),
         opening: opening(config, &user),
         unset,
         files: paths.into_iter().map(file).collect(),
-        certificates: own.into_iter().chain(authority).collect(),
+        certificates: own.chain(authority).collect(),
     }
 }
 
@@ -76,7 +88,7 @@ fn certificate(path: PathBuf, mend: &'static str, choose: fn(i64, i64) -> i64) -
 /// Reads the files as a start does. Secrets in variables are left out: they are those of another process.
 fn opening(config: &Config, user: &User) -> Seen<Result<(), String>> {
     let mut config = Config { audit: Audit::default(), ..config.clone() };
-    for secret in [&mut config.security.admin_password, &mut config.admin.token] {
+    for secret in [&mut config.security.admin_password, &mut config.admin.token, &mut config.admin.otlp_authorization] {
         secret.take_if(|secret| matches!(secret, Secret::Env(_)));
     }
     let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = (Arc::new(TokioNetwork), Arc::new(SystemClock));

@@ -112,7 +112,7 @@ impl LocalBroker {
             Secret::Env(name) => {
                 let found = self.environment.iter().find(|(variable, _)| variable == name);
                 let value = found.map(|(_, value)| value.trim_end_matches(['\r', '\n']).to_owned());
-                value.ok_or_else(|| format!("the variable {name} is not set here"))
+                value.ok_or_else(|| Secret::NOT_SET.to_owned())
             }
         }
     }

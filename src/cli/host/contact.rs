@@ -1,16 +1,11 @@
 //! Gets into the cluster from a broker's machine: by the flags, or else with what the broker's configuration has.
 
-use std::path::PathBuf;
-use std::sync::Arc;
-
-use rustls::ClientConfig;
-
 use super::broker::LocalBroker;
 use crate::cli::client::{Client, Credentials, Login};
 use crate::cli::connect::{Connect, Failure};
 use crate::config::{ClientCertificates, Config, Listener, Mechanism};
 use crate::security::ADMIN;
-use crate::security::tls::{self, client_config};
+use crate::security::tls::local_config;
 
 /// Why there is no client.
 pub(in crate::cli) enum NoContact {
@@ -60,14 +55,20 @@ async fn own(broker: &LocalBroker, given: Credentials, connect: &Connect) -> Res
     if listener.protocol.has_sasl() && login.is_none() {
         return Err(NoContact::NotTried("the broker wants a login: give --user and --password-file, or --profile"));
     }
-    let tls =
-        match given.tls {
-            _ if !listener.protocol.has_tls() => None,
-            Some(given) => Some(given),
-            None => Some(trust(config, listener.client_certificates == ClientCertificates::Required).map_err(
-                |problem| NoContact::Failed(Failure::Data { what: "the broker's certificates".to_owned(), problem }),
-            )?),
-        };
+    let tls = match given.tls {
+        _ if !listener.protocol.has_tls() => None,
+        Some(given) => Some(given),
+        None => Some(
+            local_config(
+                config,
+                &config.kafka.certificate_of(listener),
+                listener.client_certificates == ClientCertificates::Required,
+            )
+            .map_err(|problem| {
+                NoContact::Failed(Failure::Data { what: "the broker's certificates".to_owned(), problem })
+            })?,
+        ),
+    };
     let credentials = Credentials { tls, login: login.filter(|_| listener.protocol.has_sasl()) };
     let address = [listener.advertised(listener.listen.port).to_string()];
     Client::connect(&address, credentials, connect.timeout).await.map_err(|error| NoContact::Failed(error.into()))
@@ -79,11 +80,4 @@ fn admin(broker: &LocalBroker, config: &Config) -> Option<Login> {
     let is_scram = |it: &Mechanism| matches!(it, Mechanism::ScramSha256 | Mechanism::ScramSha512);
     let mechanism = config.security.mechanisms.iter().copied().find(is_scram)?;
     Some(Login { mechanism, user: ADMIN.to_owned(), secret, token_file: None })
-}
-
-/// TLS that trusts the broker's authority, or the system's if it has none. May show the broker's own certificate.
-pub(in crate::cli) fn trust(config: &Config, shows_certificate: bool) -> Result<Arc<ClientConfig>, String> {
-    let [cert, key, ca] = tls::files(&config.tls);
-    let own = cert.as_deref().zip(key.as_deref()).filter(|_| shows_certificate);
-    client_config(ca.filter(|ca: &PathBuf| ca.exists()).as_deref(), own)
 }

@@ -10,7 +10,7 @@ mod user;
 mod volume;
 
 pub(super) use broker::{LocalBroker, Which};
-pub(super) use contact::{NoContact, contact, trust};
+pub(super) use contact::{NoContact, contact};
 pub(super) use process::{Process, listening_on};
 pub(super) use units::{in_units, now_ms};
 pub(super) use user::User;

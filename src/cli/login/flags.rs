@@ -7,7 +7,7 @@ use super::profile::Profile;
 use crate::cli::client::{self, Credentials, read_secret};
 use crate::cli::value::{self, normalize_path};
 use crate::config::{Mechanism, Protocol};
-use crate::security::tls::client_config;
+use crate::security::tls::profile_config;
 
 const HEADING: &str = "TLS and login";
 /// The variable with the password. clap does not read it: it would show it in the help.
@@ -125,7 +125,7 @@ impl Login {
                 (cert, key) => cert.zip(key),
             },
         };
-        client_config(self.tls_ca.as_deref().or(profile.ca.as_deref()), own)
+        profile_config(self.tls_ca.as_deref().or(profile.ca.as_deref()), own, !profile.skips_host_check)
     }
 
     fn sasl(&self, profile: &Profile, from_environment: Option<String>) -> Result<client::Login, String> {

@@ -20,6 +20,8 @@ pub(in crate::cli) struct Profile {
     pub(super) ca: Option<PathBuf>,
     pub(super) cert: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
+    /// Whether `ssl.endpoint.identification.algorithm` turns off the host name check.
+    pub(super) skips_host_check: bool,
     /// Why the authority, and why the certificate, cannot be used. A flag may replace them, so this is no error yet.
     pub(super) unusable_ca: Option<String>,
     pub(super) unusable_cert: Option<String>,
@@ -62,6 +64,9 @@ impl Profile {
             key: keys.plain("ssl.key.location").map(|path| keys.path(&path)).or_else(|| cert.clone()),
             ca,
             cert,
+            // Java takes an empty value for that, and librdkafka "none".
+            skips_host_check: (keys.all.get("ssl.endpoint.identification.algorithm"))
+                .is_some_and(|value| value.is_empty() || value.eq_ignore_ascii_case("none")),
             unusable_ca,
             unusable_cert,
         })

@@ -59,7 +59,8 @@ impl Configuration {
             let is_telling = TELLING_WORDS.iter().any(|word| entry.key.to_lowercase().contains(word));
             found.extend(match text.split_once(':') {
                 Some(("file", path)) if is_telling => read(&Secret::File(path.into())),
-                Some(("env", name)) if is_telling => read(&Secret::Env(name.into())),
+                // The name of a variable that is not set may be the password itself.
+                Some(("env", name)) if is_telling => read(&Secret::Env(name.into())).or_else(|| Some(name.to_owned())),
                 _ => (is_pasted(text) || (is_telling && !entry.is_taken)).then(|| text.to_owned()),
             });
         }

@@ -8,7 +8,7 @@ use http_body_util::Full;
 use hyper::{Request, header};
 use tokio::time::timeout;
 
-use crate::cli::host::{LocalBroker, listening_on, trust};
+use crate::cli::host::{LocalBroker, listening_on};
 use crate::config::{Config, HostPort};
 use crate::net::{Connection, Network as _, TokioNetwork};
 use crate::security::http::{Failure, exchange};
@@ -49,7 +49,8 @@ async fn connect(config: &Config, address: &HostPort) -> Result<Connection, Fail
     if !config.admin.tls {
         return Ok(open().await?);
     }
-    let (trusted, listeners) = (trust(config, false)?, config.kafka.all_listeners());
+    let (trusted, listeners) =
+        (tls::local_config(config, &config.admin.certificate, false)?, config.kafka.all_listeners());
     let of_clients = listeners.iter().filter(|it| it.protocol.has_tls()).map(|it| it.advertised(0).host);
     let mut refusal = Failure::from("there is no name to try");
     for name in of_clients.chain([config.cluster.tls_name.clone(), address.host.clone()]) {
