@@ -1,16 +1,14 @@
 //! The collector that metrics are pushed to (`admin.otlp`), and the secret that it asks for.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::Method;
 use hyper::header::{self, HeaderValue};
-use hyper::{Method, Request};
 
-use super::http::Endpoint;
+use super::http::{self, Endpoint, Route};
 use super::reloaded::{self, Reloaded};
 use crate::config::Config;
-use crate::net::Network;
 
 /// The timeout that OTLP's exporters have by default.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -27,9 +25,9 @@ pub struct Collector {
 
 impl Collector {
     /// Blocks.
-    pub(super) fn open(config: &Config, network: &Arc<dyn Network>) -> Result<Option<Self>, String> {
+    pub(super) fn open(config: &Config) -> Result<Option<Self>, String> {
         let Some(url) = &config.admin.otlp else { return Ok(None) };
-        let endpoint = Endpoint::open("admin.otlp", &with_path(url), network)?;
+        let endpoint = Endpoint::open("admin.otlp", &with_path(url), None, Route::Direct)?;
         let read = |place| reloaded::secret("admin.otlp_authorization", place, |text| text.parse().ok());
         let authorization = config.admin.otlp_authorization.as_ref().map(read).transpose()?;
         if authorization.as_ref().is_some_and(|secret| secret.get().is_none()) {
@@ -49,11 +47,12 @@ impl Collector {
     /// # Errors
     /// Why there is no answer that tells of success, within ten seconds. The text holds no secret.
     pub async fn push(&self, request: Bytes) -> Result<Bytes, String> {
-        let mut head = Request::builder().method(Method::POST).header(header::CONTENT_TYPE, "application/x-protobuf");
+        let mut head =
+            self.endpoint.request(Method::POST, PATIENCE).header(header::CONTENT_TYPE, "application/x-protobuf");
         if let Some(secret) = &self.authorization {
             head = head.header(header::AUTHORIZATION, Option::clone(&secret.get()).ok_or(NO_HEADER)?);
         }
-        self.endpoint.ask(head, request, PATIENCE).await.map_err(|error| error.to_string())
+        http::send(head.body(request)).await.map_err(|error| error.to_string())
     }
 
     pub(super) const fn has_secret(&self) -> bool {

@@ -1,71 +1,114 @@
-//! Requests to a URL of the configuration, over HTTP or HTTPS. Each has a connection of its own.
+//! HTTP clients: reqwest for the URLs in the configuration, and a single request over an open connection for probes.
 
 use std::error::Error;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::Incoming;
-use hyper::http::request::Builder;
-use hyper::{Request, Response, Uri, header};
+use hyper::body::Body;
+use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use rustls::ClientConfig;
-use tokio::time::timeout;
+use reqwest::redirect::{Action, Attempt, Policy};
+use reqwest::{Client, RequestBuilder, Url};
 
 use super::reloaded::FILE_BYTES_MAX;
-use super::tls;
-use crate::net::{Connection, Network};
+use super::{tls, tls_error};
+use crate::net::Connection;
 
-/// Why a request has failed. It holds nothing of the request, and nothing of the answer but its status.
+const REDIRECTS_MAX: usize = 5;
+
+/// Why a request has failed. It holds nothing of the request, and nothing of the response but its status.
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 
-/// A URL, and the way there.
+/// How requests get to a URL.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    /// Follows redirects, and uses `http_proxy`, `https_proxy` and `no_proxy`.
+    Indirect,
+    /// Does neither.
+    Direct,
+}
+
+/// A URL and its client.
 pub(super) struct Endpoint {
-    url: Uri,
-    tls: Option<Arc<ClientConfig>>,
-    network: Arc<dyn Network>,
+    url: Url,
+    client: Client,
 }
 
 impl Endpoint {
-    /// `key` is that of the configuration. HTTPS trusts the system's authorities. Blocks.
-    pub(super) fn open(key: &str, url: &str, network: &Arc<dyn Network>) -> Result<Self, String> {
-        let url = url.parse::<Uri>().ok().filter(|url| url.host().is_some());
-        let url = url.ok_or_else(|| format!("{key}: it is no URL"))?;
-        let tls = (url.scheme_str() == Some("https")).then(|| tls::client_config(None, None)).transpose()?;
-        Ok(Self { url, tls, network: Arc::clone(network) })
+    /// `key` is that of the configuration. HTTPS trusts the certificates in `ca`, or else the system's. Blocks.
+    pub(super) fn open(key: &str, url: &str, ca: Option<&Path>, route: Route) -> Result<Self, String> {
+        let url = Url::parse(url).ok().filter(Url::has_host).ok_or_else(|| format!("{key}: it is no URL"))?;
+        let tls = tls::client_config(ca, None).map_err(|why| format!("oauth.ca: {why}"))?;
+        let builder = Client::builder().tls_backend_preconfigured(Arc::unwrap_or_clone(tls));
+        // Requests are minutes apart, and the URL may hold a secret.
+        let builder = builder.user_agent("ottla").pool_max_idle_per_host(0).referer(false);
+        let builder = match route {
+            // As in Java, this machine is reached directly unless the list of exceptions is given.
+            Route::Indirect
+                if is_loopback(&url) && ["no_proxy", "NO_PROXY"].iter().all(|it| std::env::var_os(it).is_none()) =>
+            {
+                builder.redirect(Policy::custom(follow)).no_proxy()
+            }
+            Route::Indirect => builder.redirect(Policy::custom(follow)),
+            Route::Direct => builder.redirect(Policy::none()).no_proxy(),
+        };
+        Ok(Self { url, client: builder.build().map_err(|error| format!("{key}: {}", describe(error)))? })
     }
 
-    /// All that a log may tell of the URL: the rest may hold a secret.
+    /// The only part of the URL that may be logged: the rest may hold a secret.
     pub(super) fn host(&self) -> &str {
-        self.url.host().unwrap_or_default()
+        self.url.host_str().unwrap_or_default()
     }
 
-    pub(super) const fn is_plain(&self) -> bool {
-        self.tls.is_none()
+    pub(super) fn is_plain(&self) -> bool {
+        self.url.scheme() != "https"
     }
 
-    /// Sends a request with the method and headers of `head`. Returns the body of an answer that tells of success.
-    pub(super) async fn ask(&self, head: Builder, body: Bytes, patience: Duration) -> Result<Bytes, Failure> {
-        timeout(patience, Box::pin(self.exchange(head, body))).await.unwrap_or_else(|_| Err("no answer".into()))
+    pub(super) fn request(&self, method: Method, timeout: Duration) -> RequestBuilder {
+        self.client.request(method, self.url.clone()).timeout(timeout)
     }
+}
 
-    async fn exchange(&self, head: Builder, body: Bytes) -> Result<Bytes, Failure> {
-        let (host, port) = (self.host(), self.url.port_u16());
-        let address = format!("{host}:{}", port.unwrap_or(if self.is_plain() { 80 } else { 443 }));
-        let request = head
-            .uri(self.url.path_and_query().map_or("/", |path| path.as_str()))
-            .header(header::HOST, if port.is_some() { address.as_str() } else { host })
-            .header(header::USER_AGENT, "ottla")
-            .header(header::CONNECTION, "close")
-            .body(Full::new(body))?;
-        let mut connection = self.network.connect(&address).await?;
-        if let Some(config) = &self.tls {
-            let name = tls::server_name(host.trim_matches(['[', ']']))?;
-            connection = tls::connect(Arc::clone(config), name, connection).await?;
-        }
-        exchange(connection, request, FILE_BYTES_MAX).await
+fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
+}
+
+fn follow(attempt: Attempt<'_>) -> Action {
+    let is_https = |url: &Url| url.scheme() == "https";
+    if attempt.previous().iter().any(is_https) && !is_https(attempt.url()) {
+        attempt.error("a redirect from HTTPS to HTTP is not followed")
+    } else if attempt.previous().len() > REDIRECTS_MAX {
+        attempt.error("too many redirects")
+    } else {
+        attempt.follow()
     }
+}
+
+/// Sends a request, and returns the body of a successful response.
+pub(super) async fn send(request: RequestBuilder) -> Result<Bytes, Failure> {
+    let response = request.send().await.map_err(describe)?;
+    read_body(Response::from(response), FILE_BYTES_MAX).await.map_err(|error| match error.downcast() {
+        Ok(error) => describe(*error).into(),
+        Err(other) => other,
+    })
+}
+
+/// Returns the root cause, which does not quote the URL.
+fn describe(error: reqwest::Error) -> String {
+    if error.is_timeout() {
+        return "no answer".to_owned();
+    }
+    let error = error.without_url();
+    let mut cause: &(dyn Error + 'static) = &error;
+    // An I/O error does not count what it wraps as its source.
+    while let Some(inner) = cause.downcast_ref::<std::io::Error>().map_or(cause.source(), |it| Some(it.get_ref()?)) {
+        cause = inner;
+    }
+    cause.downcast_ref().map_or_else(|| cause.to_string(), tls_error::explain)
 }
 
 /// Sends a request that asks to close the connection. Returns the body of an answer that tells of success.
@@ -76,14 +119,11 @@ pub(crate) async fn exchange(
 ) -> Result<Bytes, Failure> {
     let both = TokioIo::new(tokio::io::join(connection.reader, connection.writer));
     let (mut sender, driver) = hyper::client::conn::http1::handshake(both).await?;
-    tokio::join!(read_body(sender.send_request(request), bytes_max), driver).0
+    let response = sender.send_request(request);
+    tokio::join!(async { read_body(response.await?, bytes_max).await }, driver).0
 }
 
-async fn read_body(
-    response: impl Future<Output = hyper::Result<Response<Incoming>>>,
-    bytes_max: usize,
-) -> Result<Bytes, Failure> {
-    let response = response.await?;
+async fn read_body(response: Response<impl Body<Error: Into<Failure>>>, bytes_max: usize) -> Result<Bytes, Failure> {
     if !response.status().is_success() {
         return Err(format!("the answer is {}", response.status()).into());
     }

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use hyper::Request;
+use hyper::Method;
 use tokio::time::Instant;
 
-use super::http::{Endpoint, Failure};
+use super::http::{self, Endpoint, Failure, Route};
 use super::reloaded::Reloaded;
 use super::token::{Claims, Keys, Refused};
 use crate::config::Oauth;
 use crate::ids::Timestamp;
-use crate::net::Network;
 use crate::sync::Mutex;
 
 /// How long a key that the issuer has withdrawn is still accepted.
@@ -41,17 +39,21 @@ struct Remote {
 
 impl Issuer {
     /// Blocks.
-    pub(super) fn open(oauth: &Oauth, network: &Arc<dyn Network>) -> Result<Option<Self>, String> {
+    pub(super) fn open(oauth: &Oauth) -> Result<Option<Self>, String> {
         let Some(place) = &oauth.jwks else { return Ok(None) };
         let source = if place.starts_with("https://") || place.starts_with("http://") {
-            let endpoint = Endpoint::open("oauth.jwks", place, network)?;
+            let endpoint = Endpoint::open("oauth.jwks", place, oauth.ca.as_deref(), Route::Indirect)?;
             if endpoint.is_plain() {
                 tracing::warn!("oauth.jwks is fetched without TLS: a host on the way can sign in as any user");
             }
             Source::Url(Remote { endpoint, keys: Mutex::default(), last: Default::default() })
         } else {
             let path = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")).unwrap_or(place);
-            Source::File(Reloaded::open("oauth.jwks", vec![path.into()], |files| Keys::parse(&files[0]))?)
+            let keys = Reloaded::open("oauth.jwks", vec![path.into()], |files| Keys::parse(&files[0]))?;
+            if keys.get().has_only_unusable() {
+                return Err("oauth.jwks: it has no public key for signatures".to_owned());
+            }
+            Source::File(keys)
         };
         Ok(Some(Self { rules: oauth.clone(), source }))
     }
@@ -62,7 +64,8 @@ impl Issuer {
             Source::Url(remote) => remote,
         };
         match remote.keys().check(token, &self.rules, now) {
-            Err(Refused::UnknownKey) => {
+            // After a rotation, a token without `kid` looks like one with a wrong signature.
+            Err(Refused::UnknownKey | Refused::WrongSignature) => {
                 remote.refresh(RETRY_AFTER).await;
                 remote.keys().check(token, &self.rules, now)
             }
@@ -111,6 +114,6 @@ impl Remote {
     }
 
     async fn fetch(&self) -> Result<Keys, Failure> {
-        Ok(Keys::parse(&self.endpoint.ask(Request::builder(), Bytes::new(), PATIENCE).await?)?)
+        Ok(Keys::parse(&http::send(self.endpoint.request(Method::GET, PATIENCE)).await?)?)
     }
 }

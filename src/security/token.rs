@@ -15,7 +15,11 @@ const TOKEN_BYTES_MAX: usize = 64 << 10;
 
 /// The public keys of an issuer.
 #[derive(Debug, Default)]
-pub(super) struct Keys(Vec<Key>);
+pub(super) struct Keys {
+    usable: Vec<Key>,
+    /// How many keys the set has, including those for encryption and of unknown types.
+    listed: usize,
+}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -44,6 +48,8 @@ struct Header {
 pub(super) enum Refused {
     #[error("the token's key is not among the issuer's (oauth.jwks)")]
     UnknownKey,
+    #[error("the token has a wrong signature")]
+    WrongSignature,
     #[error("the token {0}")]
     Invalid(&'static str),
 }
@@ -57,6 +63,7 @@ pub(super) struct Claims {
 }
 
 impl Keys {
+    /// A set without usable keys is valid: it withdraws all keys.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Set {
@@ -65,12 +72,22 @@ impl Keys {
         let text = crate::config::lenient::decode(bytes).map_err(|error| error.to_string())?;
         let set = serde_json::from_str::<Set>(&text);
         let Set { keys } = set.map_err(|error| format!("line {} is not that of a JSON Web Key Set", error.line()))?;
-        // Keys of other kinds may have other fields.
-        let mut keys: Vec<Key> = keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect();
+        let listed = keys.len();
+        // Some issuers write null for unused members. Keys of other kinds may have other members.
+        let read = |mut key: Value| {
+            key.as_object_mut()?.retain(|_, member| !member.is_null());
+            serde_json::from_value(key).ok()
+        };
+        let mut keys: Vec<Key> = keys.into_iter().filter_map(read).collect();
         keys.retain(|key| {
             ["RSA", "EC", "OKP"].contains(&&*key.kty) && key.usage.as_deref().is_none_or(|it| it == "sig")
         });
-        if keys.is_empty() { Err("it has no public key for signatures".to_owned()) } else { Ok(Self(keys)) }
+        Ok(Self { usable: keys, listed })
+    }
+
+    /// Whether the set has keys, but none for signatures: probably the wrong file.
+    pub(super) fn has_only_unusable(&self) -> bool {
+        self.usable.is_empty() && self.listed > 0
     }
 
     pub(super) fn check(&self, token: &str, rules: &Oauth, now: Timestamp) -> Result<Claims, Refused> {
@@ -85,12 +102,12 @@ impl Keys {
         }
         let algorithm =
             Algorithm::by_name(&header.alg).ok_or(Refused::Invalid("is not signed with a public key's algorithm"))?;
-        let mut keys = self.0.iter().filter(|key| header.kid.is_none() || key.kid == header.kid).peekable();
+        let mut keys = self.usable.iter().filter(|key| header.kid.is_none() || key.kid == header.kid).peekable();
         keys.peek().ok_or(Refused::UnknownKey)?;
         let signature = decode(signature)?;
         let mut keys = keys.filter(|key| key.alg.as_ref().is_none_or(|alg| *alg == header.alg));
         if !keys.any(|key| algorithm.verify(key, signed.as_bytes(), &signature).is_some()) {
-            return Err(Refused::Invalid("has a wrong signature"));
+            return Err(Refused::WrongSignature);
         }
         check_claims(&serde_json::from_slice(&decode(claims)?).map_err(|_| malformed())?, rules, now)
     }

@@ -202,7 +202,7 @@ def untrusted_server(home: Path, files: pki.Files, **oauth: object) -> None:
 def proxied(home: Path, scheme: str, variable: str, no_proxy: str | None, is_used: bool) -> None:
     key, files = Key(), web_certificate(home)
     with WebServer(files if scheme == "https" else None) as web, Proxy(web) as proxy:
-        variables = {variable: proxy.url} | ({"no_proxy": no_proxy} if no_proxy else {})
+        variables = {variable: proxy.url} | ({"no_proxy": no_proxy} if no_proxy is not None else {})
         with broker(home, publish(web, key), variables, **({"ca": files.ca} if scheme == "https" else {})) as node:
             expect_accepted(node, key)
             expect("the proxy is used", bool(proxy.requests), is_used)
@@ -231,13 +231,15 @@ def run(home: Path) -> list[Result]:
         "a server with another name is not trusted": partial(untrusted_server, home, other_host, ca=other_host.ca),
     }
     for scheme, variable, no_proxy, is_used in (
-        ("http", "http_proxy", None, True),
-        ("https", "https_proxy", None, True),
+        # The mock is on this machine, which is exempt unless no_proxy is set.
+        ("http", "http_proxy", None, False),
+        ("http", "http_proxy", "", True),
+        ("https", "https_proxy", "", True),
         ("https", "HTTPS_PROXY", "other.example", True),
-        ("http", "https_proxy", None, False),
+        ("http", "https_proxy", "", False),
         ("http", "http_proxy", "other.example,127.0.0.1", False),
         ("https", "https_proxy", "other.example,localhost", False),
     ):
-        what = f"an {scheme} url with {variable}" + (f" and no_proxy={no_proxy}" if no_proxy else "")
+        what = f"an {scheme} url with {variable}" + (f" and no_proxy={no_proxy}" if no_proxy is not None else "")
         cases[what] = partial(proxied, home, scheme, variable, no_proxy, is_used)
     return check_all(cases)
