@@ -3,8 +3,10 @@
 //! It has no state of its own: at each request it asks [`Health`] and [`Metrics`]. Requests for other paths go to the
 //! console, if there is one.
 
+use std::any::Any;
 use std::future::Future;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::serve::{Listener, ListenerExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -57,6 +60,28 @@ pub trait Health: Send + Sync + 'static {
     }
 }
 
+/// Where a request comes from. Requests carry it as their `ConnectInfo`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PeerAddress(Option<IpAddr>);
+
+/// Any listener, with IP addresses where it has them. The simulation's listener has another kind of address.
+struct WithPeers<L>(L);
+
+impl<L: Listener<Addr: 'static>> Listener for WithPeers<L> {
+    type Io = L::Io;
+    type Addr = PeerAddress;
+
+    async fn accept(&mut self) -> (L::Io, PeerAddress) {
+        let (io, address) = self.0.accept().await;
+        let address: &dyn Any = &address;
+        (io, PeerAddress(address.downcast_ref().map(SocketAddr::ip)))
+    }
+
+    fn local_addr(&self) -> io::Result<PeerAddress> {
+        Ok(PeerAddress::default())
+    }
+}
+
 #[derive(Clone)]
 struct Admin {
     metrics: Arc<Metrics>,
@@ -74,7 +99,7 @@ pub async fn serve<L>(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()>
 where
-    L: axum::serve::Listener,
+    L: Listener,
     L::Addr: std::fmt::Debug,
 {
     let router = Router::new()
@@ -83,7 +108,10 @@ where
         .route("/readyz", get(show_ready))
         .fallback(show_console)
         .with_state(Admin { metrics, health });
-    axum::serve(listener, router).with_graceful_shutdown(stop).await
+    // Only a tapped listener passes its own address type on to requests.
+    axum::serve(WithPeers(listener).tap_io(|_| ()), router.into_make_service_with_connect_info::<PeerAddress>())
+        .with_graceful_shutdown(stop)
+        .await
 }
 
 async fn show_metrics(State(admin): State<Admin>, headers: HeaderMap) -> Response {
@@ -135,7 +163,6 @@ fn probe(outcome: Result<(), String>) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use tokio::time::{Instant, timeout};
@@ -18,7 +18,7 @@ use super::sessions::{Session, Sessions, secret};
 use super::sign_in::{self, SignIn};
 use super::site::Site;
 use super::visit::{Answer, Outcome, Visit, link};
-use crate::admin::{SMALL_BODY_BYTES, announced_bytes};
+use crate::admin::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
 use crate::cli::client::ClientError;
 use crate::cli::connect::Failure;
 use crate::cli::exit::Exit;
@@ -121,6 +121,11 @@ impl Desk {
             let why = "Nothing was changed: the page is from before a restart or a sign-in. Load it again.";
             return frame::problem(&visit, StatusCode::FORBIDDEN, why);
         }
+        if visit.path == "/sign-in" {
+            let address = head.extensions.get::<ConnectInfo<PeerAddress>>().map(|it| it.0).unwrap_or_default();
+            let presence = head.extensions.get().cloned();
+            return self.sign_in.attempt(&visit, (address, presence), &self.sessions).await;
+        }
         self.route(&visit, true).await
     }
 
@@ -134,7 +139,6 @@ impl Desk {
     async fn route(&self, visit: &Visit, is_change: bool) -> Response {
         match (visit.path.as_str(), is_change) {
             ("/sign-in", false) => return sign_in::ask(visit, StatusCode::OK),
-            ("/sign-in", true) => return self.sign_in.attempt(visit, &self.sessions).await,
             ("/sign-out", true) => return sign_in::leave(visit, &self.sessions),
             _ => {}
         }

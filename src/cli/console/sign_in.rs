@@ -5,21 +5,17 @@ use std::time::Duration;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use tokio::sync::Semaphore;
-use tokio::time::sleep;
 
 use super::frame;
+use super::login_limits::{LoginLimits, Presence};
 use super::sessions::Sessions;
 use super::site::Site;
 use super::visit::Visit;
+use crate::admin::PeerAddress;
 use crate::cli::client::{ClientError, Login};
 use crate::cli::connect::Failure;
 use crate::config::Mechanism;
 
-/// Attempts at a time. A failed one keeps its place for a while. So guesses stay below the rate at which a broker
-/// would slow that user's clients on this machine, too.
-const ATTEMPTS_MAX: usize = 4;
-const FAILURE_DELAY: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Cookies do not tell ports apart, and the brokers of one machine have a console each.
@@ -74,26 +70,28 @@ pub(super) fn leave(visit: &Visit, sessions: &Sessions) -> Response {
     set_cookie(visit, "", "/sign-in")
 }
 
-pub(super) struct SignIn(Semaphore);
-
-impl Default for SignIn {
-    fn default() -> Self {
-        Self(Semaphore::new(ATTEMPTS_MAX))
-    }
-}
+#[derive(Default)]
+pub(super) struct SignIn(LoginLimits);
 
 impl SignIn {
-    pub(super) async fn attempt(&self, visit: &Visit, sessions: &Sessions) -> Response {
-        let Ok(_place) = self.0.try_acquire() else {
-            return frame::problem(visit, StatusCode::TOO_MANY_REQUESTS, "Too many are signing in. Try again.");
+    pub(super) async fn attempt(
+        &self,
+        visit: &Visit,
+        client: (PeerAddress, Option<Presence>),
+        sessions: &Sessions,
+    ) -> Response {
+        // The console does not know the user of a token, so each token counts as one.
+        let token = Some(visit.field("bearer").trim()).filter(|token| !token.is_empty());
+        let user = token.unwrap_or_else(|| visit.field("user").trim());
+        let Some(outcome) = self.0.run(client, user, accepted(visit)).await else {
+            return frame::problem(visit, StatusCode::TOO_MANY_REQUESTS, "Too many attempts for this user. Try again.");
         };
-        match accepted(visit).await {
+        match outcome {
             Ok(login) => {
                 sessions.end(&visit.session);
                 set_cookie(visit, &sessions.begin(login), own_path(visit.field("next")))
             }
             Err(failure) => {
-                sleep(FAILURE_DELAY).await;
                 let why = match failure {
                     Failure::Client(ClientError::Denied { what, .. }) if what.starts_with("signing in") => {
                         "The brokers have refused this login. Their log has the reason.".to_owned()
