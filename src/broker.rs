@@ -51,6 +51,7 @@ use crate::raft::{FatalHook, Flusher, Node, Peers};
 use crate::security::Security;
 use crate::server::{self, Context};
 use crate::sync::Mutex;
+pub(crate) use audit::check as check_audit;
 pub use env::{Env, Tuning};
 pub use error::BrokerError;
 use identity::{DataDir, Founding, IdentityError, LifeState};

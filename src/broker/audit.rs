@@ -36,6 +36,18 @@ pub(super) enum Sink {
     Topic(String),
 }
 
+/// Checks the audit log's destination as a start does, without creating its file.
+pub(crate) fn check(config: &Config) -> Result<(), String> {
+    match &config.audit.file {
+        Some(path) if !path.exists() => {
+            let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            let may_create = rustix::fs::access(directory, rustix::fs::Access::WRITE_OK);
+            may_create.map_err(|error| format!("audit.file: create {}: {error}", path.display()))
+        }
+        _ => Sink::open(config).map(drop).map_err(|error| error.to_string()),
+    }
+}
+
 impl Sink {
     /// Checks that lines can go where the configuration says.
     pub(super) fn open(config: &Config) -> Result<Option<Self>, BrokerError> {

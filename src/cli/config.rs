@@ -4,12 +4,17 @@ use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Subcommand;
 
 use super::exit::Exit;
 use super::value::normalize_path;
-use crate::config::{Config, Flag, Origin, Problem, Problems, Secret, Sources, lenient};
+use crate::broker::check_audit;
+use crate::clock::{Clock, SystemClock};
+use crate::config::{Config, Flag, Origin, Problem, Problems, Secret, Sources, kafka_hint, lenient};
+use crate::net::{Network, TokioNetwork};
+use crate::security::Security;
 
 /// Work on configuration files.
 #[derive(Debug, clap::Args)]
@@ -20,11 +25,15 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Name everything that is wrong with a file, as `file:line: key: what`. Exits with 2 if something is.
+    /// Check a configuration as `ottla serve` loads it: the file, the environment, and the certificates and secrets that
+    /// they name. Reports every mistake as `file:line: key: what`, and exits with 2 if there is one.
     #[command(after_help = "Example:\n  ottla config check config/ottla.toml")]
     Check {
         /// The file.
         file: PathBuf,
+        /// Check only the file itself, for example one that is meant for another machine.
+        #[arg(long)]
+        file_only: bool,
     },
 }
 
@@ -104,12 +113,26 @@ fn read(file: &Path) -> Result<String, LoadError> {
     })
 }
 
+/// Reads the files that a configuration names, as a start does. Creates none.
+fn check_files(config: &Config) -> Result<(), String> {
+    let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = (Arc::new(TokioNetwork), Arc::new(SystemClock));
+    Security::open(config, &network, &clock)?;
+    check_audit(config)
+}
+
 /// Runs `ottla config ...`.
 pub fn run(args: &Args) -> Exit {
-    let Command::Check { file } = &args.command;
-    // Only the file is checked: where it will be used, the environment may be another one.
-    match load(Some(file), Vec::new(), Vec::new()) {
-        Ok(_) => {
+    let Command::Check { file, file_only } = &args.command;
+    let env = if *file_only { Vec::new() } else { environment() };
+    if let Some(hint) = kafka_hint(&env) {
+        eprintln!("ottla: KAFKA_* environment variables are ignored: {hint}");
+    }
+    let checked = load(Some(file), env, Vec::new()).map_err(|error| error.to_string()).and_then(|config| {
+        let of_files = if *file_only { Ok(()) } else { check_files(&config) };
+        of_files.map_err(|why| format!("{}: {why} (--file-only skips this check)", file.display()))
+    });
+    match checked {
+        Ok(()) => {
             println!("{}: ok", file.display());
             Exit::Done
         }
