@@ -49,6 +49,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::raft::blocking::{DiskStopped, on_disk};
 use crate::raft::{FatalHook, Flusher, Node, Peers};
 use crate::security::Security;
+use crate::server::formation::Formation;
 use crate::server::{self, Context};
 use crate::sync::Mutex;
 pub(crate) use audit::check as check_audit;
@@ -123,6 +124,7 @@ impl Broker {
         listeners.warn_if_open(&config, port.as_ref().is_some_and(|port| port.is_public), is_enforced);
         let upgrade = upgrade::Upgrader::new(membership, port.as_ref());
         let context = Arc::new(parts.context(&config, &env, &listeners, upgrade));
+        partitions.tasks.spawn(Arc::clone(&context.formation).watch(Arc::clone(&partitions.controller)));
         partitions.tasks.spawn(Arc::clone(security).keep_current());
         if let Some(sink) = audit_sink {
             partitions.tasks.spawn(sink.run(Arc::clone(&context)));
@@ -356,6 +358,7 @@ impl Parts {
                 partitions: config.topics.partitions,
                 replication_factor: config.topics.replication_factor,
             },
+            formation: Formation::new(config, self.home.last_life.is_none()),
             throttle: server::throttle::Throttle::default(),
             broker_configs: server::configs::broker_configs(config, &endpoints.kafka_host, advertised_port),
             data_dir: config.broker.data_dir.display().to_string(),

@@ -140,6 +140,9 @@ async fn to_topic(context: &Context, name: &str, lines: &[String]) -> Result<(),
 }
 
 async fn create(context: &Context, name: &str) -> Result<(), String> {
+    if context.topics.replication_factor.is_none() {
+        context.formation.wait(&context.controller, None).await?;
+    }
     let topic = [NewTopic {
         name: name.to_owned(),
         partitions: 1,

@@ -7,6 +7,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::configs::BrokerConfig;
+use super::formation::Formation;
 use super::handlers::fetch_session::Sessions;
 use super::listener::OpenListener;
 use super::log_limiter::LogLimiter;
@@ -114,6 +115,8 @@ pub struct Context {
     pub transaction_rules: TransactionRules,
     /// Defaults for new topics.
     pub topics: TopicDefaults,
+    /// Whether the seeds have joined, which the default replication factor waits for.
+    pub formation: Arc<Formation>,
     /// The operator's limits on how fast replicas move.
     pub throttle: Throttle,
     /// The broker configs that do not change while it runs.

@@ -12,6 +12,7 @@ pub mod connection;
 mod context;
 pub mod dispatch;
 pub mod error;
+pub mod formation;
 pub mod handlers;
 pub mod listener;
 pub mod log_limiter;

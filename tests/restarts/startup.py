@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from harness.brokers import BrokerFailed, Ottla
 from harness.cluster import Cluster
 from harness.table import eventually, expect
-from harness.wire import METADATA, Wire, string
+from harness.wire import CREATE_TOPICS, METADATA, TOPIC_EXISTS, Wire, string
 
 from .fixture import CLUSTER, DEADLINE_SECONDS, SPARE, Fixture, await_healthy
 from .workload import batch_with
@@ -31,7 +31,12 @@ def create_topics_when_ready(broker: Ottla, broker_id: int) -> None:
             return wire.partitions(f"automatic-{broker_id}") == 1
 
         def create() -> bool:
-            return wire.create_topic(f"explicit-{broker_id}") == 0
+            # Not Wire.create_topic, which waits until this broker leads the topic.
+            topic = string(f"explicit-{broker_id}") + struct.pack(">ihii", 1, -1, 0, 0)
+            answer = wire.request(CREATE_TOPICS, 4, struct.pack(">i", 1) + topic + struct.pack(">i?", 30_000, False))
+            answer.take("ii")
+            answer.string()
+            return answer.number("h") in (0, TOPIC_EXISTS)
 
         # Only the first request of a broker is early, so the brokers use different orders.
         for request in (create, auto_create) if broker_id % 2 else (auto_create, create):

@@ -9,6 +9,7 @@ use super::alter::{self, Outcome, Refused, change_failed, denied, refused};
 use super::describe_configs;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use crate::machine::access::{Operation, Quota, ResourceType};
+use crate::machine::controller::names::is_internal;
 use crate::machine::controller::topics::{CreatedTopic, NewTopic, TopicDefaults};
 use crate::machine::controller::{Controller, PARTITIONS_PER_REQUEST_MAX, Record};
 use crate::machine::topic_config::Values;
@@ -71,15 +72,32 @@ fn admit(call: &Call, topic: &CreatableTopic, validate_only: bool) -> Outcome {
     call.charge_mutation(if is_made { partitions } else { 0 }, QUOTA_FROM).map_err(denied)
 }
 
-/// Decides about all topics on one committed state, and commits all valid ones together.
+/// Creates the topics, except those that would get too few replicas because the seeds are still joining.
 async fn create(call: &Call, topics: &[CreatableTopic], validate_only: bool, deadline: Instant) -> Vec<CreateOutcome> {
     let wanted: Vec<NewTopic> = topics.iter().map(|topic| wanted(call, topic)).collect();
+    let Err(why) = await_seeds(call, &wanted, deadline).await else {
+        return commit(call, &wanted, validate_only, deadline).await;
+    };
+    let is_early = |topic: &NewTopic| needs_seeds(topic) && topic.replication_factor == -1;
+    let others: Vec<_> = wanted.iter().filter(|topic| !is_early(topic)).cloned().collect();
+    let mut made =
+        commit(call, &others, validate_only, deadline.max(Instant::now() + DECIDE_TIME_MIN)).await.into_iter();
+    let outcome = |topic| if is_early(topic) { None } else { made.next() };
+    wanted
+        .iter()
+        .map(outcome)
+        .map(|it| it.unwrap_or_else(|| Err((ErrorCode::REQUEST_TIMED_OUT, why.clone()))))
+        .collect()
+}
+
+/// Decides about all topics on one committed state, and commits all valid ones together.
+async fn commit(call: &Call, topics: &[NewTopic], validate_only: bool, deadline: Instant) -> Vec<CreateOutcome> {
     let (configured, alive) = (&call.context.topics, call.context.alive());
     let decide = |controller: &Controller| {
         let replication_factor =
             configured.replication_factor.unwrap_or_else(|| default_replication_factor(controller));
         let defaults = TopicDefaults { partitions: configured.partitions, replication_factor };
-        let decided = controller.decide_create_topics(&wanted, defaults, &|broker| alive.contains(&broker));
+        let decided = controller.decide_create_topics(topics, defaults, &|broker| alive.contains(&broker));
         let records: Vec<Record> = match validate_only {
             true => Vec::new(),
             false => decided.iter().flatten().map(|created| created.record.clone()).collect(),
@@ -106,6 +124,24 @@ async fn create(call: &Call, topics: &[CreatableTopic], validate_only: bool, dea
             topics.iter().map(|_| Err(why.clone())).collect()
         }
     }
+}
+
+/// Internal topics gain replicas by themselves.
+fn needs_seeds(topic: &NewTopic) -> bool {
+    topic.assignments.is_empty() && !is_internal(&topic.name)
+}
+
+/// Waits while a new cluster has too few brokers for the topics. Fails if their replication factor would be too low.
+async fn await_seeds(call: &Call, topics: &[NewTopic], deadline: Instant) -> Result<(), String> {
+    let context = &call.context;
+    let mut placed = topics.iter().filter(|topic| needs_seeds(topic));
+    if placed.clone().all(|topic| topic.replication_factor == 1) {
+        return Ok(());
+    }
+    let formed = context.formation.wait(&context.controller, Some(deadline)).await;
+    let is_automatic =
+        context.topics.replication_factor.is_none() && placed.any(|topic| topic.replication_factor == -1);
+    if is_automatic { formed } else { Ok(()) }
 }
 
 /// Warns of partitions with two replicas, which stop when either fails: a majority of two is both.
