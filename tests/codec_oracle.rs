@@ -190,6 +190,8 @@ fn topics_and_configurations_agree() {
     agree::<ours::AlterConfigsResponse, theirs::AlterConfigsResponse>();
     agree::<ours::IncrementalAlterConfigsRequest, theirs::IncrementalAlterConfigsRequest>();
     agree::<ours::IncrementalAlterConfigsResponse, theirs::IncrementalAlterConfigsResponse>();
+    agree::<ours::AlterReplicaLogDirsRequest, theirs::AlterReplicaLogDirsRequest>();
+    agree::<ours::AlterReplicaLogDirsResponse, theirs::AlterReplicaLogDirsResponse>();
     agree::<ours::DescribeLogDirsRequest, theirs::DescribeLogDirsRequest>();
     agree::<ours::DescribeLogDirsResponse, theirs::DescribeLogDirsResponse>();
 }

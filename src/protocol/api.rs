@@ -140,6 +140,8 @@ apis! {
     DescribeConfigs = 32: 1..=4, advertised Some(1..=4), flexible 4, max LIST_REQUEST_MAX_BYTES;
     /// Replaces configurations as a whole.
     AlterConfigs = 33: 0..=2, advertised Some(0..=2), flexible 2, max LIST_REQUEST_MAX_BYTES;
+    /// Moves replicas between data directories.
+    AlterReplicaLogDirs = 34: 1..=2, advertised Some(1..=2), flexible 2, max LIST_REQUEST_MAX_BYTES;
     /// What lies in the data directories.
     DescribeLogDirs = 35: 1..=5, advertised Some(1..=5), flexible 2, max LIST_REQUEST_MAX_BYTES;
     /// Authenticates a client (KIP-152).

@@ -53,6 +53,7 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
         | Api::DescribeCluster => &[(Describe, Cluster)],
         Api::CreateAcls
         | Api::DeleteAcls
+        | Api::AlterReplicaLogDirs
         | Api::ElectLeaders
         | Api::AlterPartitionReassignments
         | Api::AlterUserScramCredentials

@@ -107,6 +107,7 @@ async fn handle(call: &Call, peer: &Peer, body: Bytes, memory: &mut MemoryPermit
         ApiKey::DeleteAcls => answer(call, body, handlers::delete_acls::handle).await,
         ApiKey::DescribeConfigs => answer(call, body, handlers::describe_configs::handle).await,
         ApiKey::AlterConfigs => answer(call, body, handlers::alter_configs::handle).await,
+        ApiKey::AlterReplicaLogDirs => answer(call, body, handlers::alter_replica_log_dirs::handle).await,
         ApiKey::DescribeLogDirs => answer(call, body, handlers::describe_log_dirs::handle).await,
         ApiKey::SaslAuthenticate => answer(call, body, handlers::sasl_authenticate::handle).await,
         ApiKey::CreatePartitions => answer(call, body, handlers::create_partitions::handle).await,

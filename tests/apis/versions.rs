@@ -124,6 +124,7 @@ fn every_version_of_every_api_is_answered() {
     every(&mut client, |_| ListPartitionReassignmentsRequest::default());
     every(&mut client, |_| UnregisterBrokerRequest { broker_id: 9 });
     every(&mut client, |_| UpdateFeaturesRequest::default());
+    every(&mut client, |_| AlterReplicaLogDirsRequest::default());
     every(&mut client, |_| DescribeLogDirsRequest::default());
     every(&mut client, |version| CreateTopicsRequest {
         topics: vec![topic("all", 1), topic(&format!("all-{version}"), 1)],

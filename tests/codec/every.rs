@@ -46,6 +46,7 @@ pub fn both_messages(visit: &mut impl Visit, api: ApiKey, version: i16) {
         }
         ApiKey::DescribeConfigs => both::<DescribeConfigsRequest, DescribeConfigsResponse>(visit, version),
         ApiKey::AlterConfigs => both::<AlterConfigsRequest, AlterConfigsResponse>(visit, version),
+        ApiKey::AlterReplicaLogDirs => both::<AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse>(visit, version),
         ApiKey::DescribeLogDirs => both::<DescribeLogDirsRequest, DescribeLogDirsResponse>(visit, version),
         ApiKey::CreatePartitions => both::<CreatePartitionsRequest, CreatePartitionsResponse>(visit, version),
         ApiKey::IncrementalAlterConfigs => {
