@@ -321,6 +321,7 @@ impl Parts {
         };
         tasks.spawn(partitions::online_repair::run(repair, controller, replicas, stopping.clone()));
         tasks.spawn(scrub.run(stopping.clone()));
+        tasks.spawn(wal::keep_tidy(Arc::clone(&partitions.flusher), stopping.clone()));
         let (data_dir, flusher) = (config.broker.data_dir.clone(), Arc::clone(&partitions.flusher));
         tasks.spawn(data_dir_watch::run(data_dir, Arc::clone(disk), flusher, stopping.clone()));
         if let Some(reassignment) = reassignment {

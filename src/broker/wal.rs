@@ -2,8 +2,12 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::identity::{self, IdentityError};
+use tokio::sync::watch;
+
+use super::error::BrokerError;
+use super::identity::{self, DataDir, IdentityError};
 use crate::flaws::Flaws;
 use crate::log::disk::Disk;
 use crate::log::journal::Journal;
@@ -47,4 +51,11 @@ pub(super) fn open(
 
 pub(super) fn is_full(error: &IdentityError) -> bool {
     matches!(error, IdentityError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
+}
+
+/// Has its own timer, because the bound on erasure must hold while housekeeping is slow.
+pub(super) async fn keep_tidy(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
+    while tokio::time::timeout(Duration::from_secs(1), stop.wait_for(|is_stopping| *is_stopping)).await.is_err() {
+        flusher.tidy_wal();
+    }
 }

@@ -107,6 +107,11 @@ impl Flusher {
         self.small.get_or_init(|| SmallFlushes::new(wal, Arc::clone(&self.disk), Arc::clone(&self.metrics), die));
     }
 
+    /// The write-ahead log, if there is one.
+    pub(crate) fn wal(&self) -> Option<&Wal> {
+        self.small.get().map(|small| small.wal())
+    }
+
     /// To be called each second: an idle broker then has all in its segments, and removed ones free their space.
     pub fn tidy_wal(&self) {
         if let Some(small) = self.small.get() {
@@ -143,6 +148,15 @@ impl Flusher {
             && let Err(error) = small.forget(id).await
         {
             self.die(format!("drain the write-ahead log: {error}"));
+        }
+    }
+
+    /// As [`Flusher::end`], for a partition of a deleted topic. Its log is never opened again, so the write-ahead log is
+    /// not drained, which would sync the segments of all other partitions.
+    pub async fn end_deleted(&self, id: PartitionId) {
+        self.end_flushes(id).await;
+        if let Some(wal) = self.wal() {
+            wal.forget_deleted(id);
         }
     }
 

@@ -23,7 +23,7 @@ const FRAME_BYTES: u64 = 1 << 20;
 const FRAMES_PER_JOB: u32 = 64;
 
 /// Under load, one in so many calls of [`SmallFlushes::tidy`] drains. Only a sync tells that the kernel could not write a
-/// segment's pages back, which it tries after half a minute.
+/// segment's pages back, which it tries after half a minute. It also bounds how long deleted records stay in the files.
 const DRAIN_EVERY: u32 = 30;
 
 /// A flush that has begun.
@@ -152,16 +152,16 @@ impl<L: DirtyLog> SmallFlushes<L> {
         work(&self.wal).inspect_err(|error| (self.die)(format!("the write-ahead log: {error}")))
     }
 
-    /// Lets go of removed segments, and drains the write-ahead log if nothing was written since the last call.
+    /// Lets go of removed segments, and drains and erases the write-ahead log if nothing was written since the last call.
     pub(super) fn tidy(self: &Arc<Self>) {
         let is_busy = self.is_busy.swap(false, Ordering::Relaxed);
-        if self.wal.is_empty() || self.is_tidying.swap(true, Ordering::Relaxed) {
+        if self.wal.is_erased() || self.is_tidying.swap(true, Ordering::Relaxed) {
             return;
         }
         self.offload(move |this| {
             this.wal.forget_removed();
             if !is_busy || this.tidied.fetch_add(1, Ordering::Relaxed).is_multiple_of(DRAIN_EVERY) {
-                drop(this.or_die(Wal::drain));
+                drop(this.or_die(Wal::erase));
             }
             this.is_tidying.store(false, Ordering::Relaxed);
         });
@@ -173,9 +173,13 @@ impl<L: DirtyLog> SmallFlushes<L> {
             return Ok(());
         }
         let this = Arc::clone(self);
-        // One drain does for all partitions of a topic that is deleted.
+        // One drain does for all partitions that are closed together.
         let drain = move || if this.wal.has_records_of(partition) { this.or_die(Wal::drain) } else { Ok(()) };
         on_disk(&self.disk, Lane::Background, drain).await.map_err(io::Error::other)?
+    }
+
+    pub(super) fn wal(&self) -> &Wal {
+        &self.wal
     }
 
     /// See [`Wal::close`].

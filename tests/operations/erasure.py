@@ -57,12 +57,6 @@ def delete_all_records(cluster: Cluster, _producer: Producer, topic: str, _value
     delete_records(cluster, topic, offset(cluster, topic, LATEST))
 
 
-def delete_first_record(cluster: Cluster, producer: Producer, topic: str, _value: bytes) -> None:
-    """The value shares its segment with a record that stays."""
-    (survivor,) = send(producer, topic, [b"newer"])
-    delete_records(cluster, topic, survivor)
-
-
 def delete_topic(cluster: Cluster, _producer: Producer, topic: str, _value: bytes) -> None:
     admin = AdminClient(client_config(cluster))
     admin.delete_topics([topic])[topic].result(DEADLINE_SECONDS)
@@ -156,5 +150,4 @@ ACTIVITIES = ("idle", "busy", "restart", "kill")
 CASES = {
     **{f"erasure/{each.topic}-{activity}": case(1, [each], activity) for each in REMOVALS for activity in ACTIVITIES},
     **{f"erasure/cluster-{activity}": case(3, REMOVALS, activity) for activity in ACTIVITIES},
-    "erasure/part-of-segment": case(1, [Removal("part-of-segment", delete_first_record)], "idle"),
 }

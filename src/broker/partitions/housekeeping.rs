@@ -81,7 +81,6 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
         tell(&partitions.controller, &turns.filter_map(std::future::ready).collect::<Vec<_>>().await);
         if second {
             partitions.flusher.room.look();
-            partitions.flusher.tidy_wal();
         }
         if checkpoint {
             partitions.controller.checkpoint().await;

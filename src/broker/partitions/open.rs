@@ -417,7 +417,11 @@ impl Partitions {
         if let Some(log) = self.node.groups().log(id) {
             close_log(&log).await;
         }
-        self.flusher.end(id).await;
+        if self.controller.has_partition(id) {
+            self.flusher.end(id).await;
+        } else {
+            self.flusher.end_deleted(id).await;
+        }
     }
 
     async fn try_open(&self, id: PartitionId, wanted: &Wanted) -> Result<Arc<Replica>, NotOpened> {

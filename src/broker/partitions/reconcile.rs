@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -36,6 +37,8 @@ pub(crate) struct Reconciled {
     seen: Option<RaftIndex>,
     /// Deleted topics whose files are still there.
     left: BTreeSet<TopicId>,
+    /// Whether topics were added to `left` since the last removal began.
+    has_more_left: bool,
     /// The pause before the removal of files is retried, if some could not be removed.
     again: Option<RetryPause>,
     /// The replicas of partitions that have only one.
@@ -47,7 +50,14 @@ pub(crate) struct Reconciled {
 impl Reconciled {
     /// Begins with a state that was not compared yet. `expelled` is told why this broker must end, if it must.
     pub(crate) fn new(expelled: watch::Sender<Option<String>>) -> Self {
-        Self { seen: None, left: BTreeSet::new(), again: None, only_replicas: BTreeMap::new(), expelled }
+        Self {
+            seen: None,
+            left: BTreeSet::new(),
+            has_more_left: false,
+            again: None,
+            only_replicas: BTreeMap::new(),
+            expelled,
+        }
     }
 
     /// Schedules a retry unless all files were removed.
@@ -84,11 +94,21 @@ impl Reconciled {
 pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: Reconciled, mut stop: watch::Receiver<bool>) {
     // Removes what a crash kept the last run from removing.
     reconciled.tried(partitions.remove_deleted().await);
+    // Removing a large topic takes long, and must not delay the creation of others. Topic ids are never reused.
+    let (mut removal, partitions) = (FuturesUnordered::new(), &*partitions);
     loop {
+        if removal.is_empty() && std::mem::take(&mut reconciled.has_more_left) {
+            let mut topics = std::mem::take(&mut reconciled.left);
+            removal.push(async move { (partitions.remove_topics(&mut topics).await, topics) });
+        }
         tokio::select! {
             biased;
             () = stopped(&mut stop) => return,
-            () = partitions.controller.changed() => reconcile(&partitions, &mut reconciled).await,
+            Some((all, left)) = removal.next() => {
+                reconciled.left.extend(left);
+                reconciled.removed(all);
+            }
+            () = partitions.controller.changed() => reconcile(partitions, &mut reconciled).await,
             () = reconciled.is_due() => reconciled.tried(partitions.remove_deleted().await),
         }
     }
@@ -122,8 +142,7 @@ pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconcil
     partitions.controller.served();
     if !scope.is_all() {
         reconciled.left.extend(scope.topics());
-        let removed = partitions.remove_topics(&mut reconciled.left).await;
-        reconciled.removed(removed);
+        reconciled.has_more_left = !reconciled.left.is_empty();
     } else if has_dropped {
         reconciled.removed(partitions.remove_deleted().await);
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::test_kit::Step::{Append, BeginFlush, Drain, EndFlush, Mark, Recycle, Remake, Roll, Truncate, Write};
+use super::test_kit::Step::{Append, BeginFlush, Drain, EndFlush, Erase, Mark, Recycle, Remake, Roll, Truncate, Write};
 use super::test_kit::{ALL, Model, Outcome, Process, Step};
 use crate::flaws::{Flaw, Flaws};
 use crate::log::disk::Disk;
@@ -127,6 +127,19 @@ fn a_kill_at_any_operation_loses_nothing_acknowledged() -> Outcome {
 #[test]
 fn a_failure_of_any_sync_loses_nothing_acknowledged() -> Outcome {
     Fault::FailedSync.throughout_the_run(Flaws::NONE)
+}
+
+#[test]
+fn an_erasure_that_ends_at_any_operation_loses_nothing_acknowledged() -> Outcome {
+    for fault in [Fault::PowerCut, Fault::Kill, Fault::FailedSync] {
+        fault.sweep(|at, seed| {
+            let (mut process, mut model) = Process::first(seed, Flaws::NONE)?;
+            process.run(RUN[0], &mut model)?;
+            let steps = [Write(ALL), Write(&[1]), Erase, Write(ALL), Erase, Write(&[2])];
+            fault.check(&process.disk.clone(), at, &mut model, |model| process.run(&steps, model))
+        })?;
+    }
+    Ok(())
 }
 
 #[test]

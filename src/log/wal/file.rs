@@ -13,6 +13,8 @@ pub const FILES: [&str; 2] = ["wal.0", "wal.1"];
 /// A file is filled with zeros in steps of this size: the frame that takes a step waits for it.
 const STEP_BYTES: u64 = 256 << 10;
 
+static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+
 #[derive(Debug)]
 pub(super) struct WalFile {
     /// Which of [`FILES`] it is.
@@ -23,6 +25,8 @@ pub(super) struct WalFile {
     end: u64,
     /// How many bytes have blocks. To sync one of these, the filesystem writes nothing of its own.
     filled: u64,
+    /// Up to where the file may hold record bytes, of this epoch or an earlier one.
+    used: u64,
 }
 
 impl WalFile {
@@ -36,7 +40,7 @@ impl WalFile {
         // A power cut may have kept the length without the blocks.
         let filled = file.len()?.max(HEADERS_BYTES as u64);
         file.allocate(0, filled)?;
-        let mut this = Self { number, epoch, file, end: 0, filled };
+        let mut this = Self { number, epoch, file, end: 0, filled, used: filled };
         this.begin_epoch(epoch)?;
         Ok(this)
     }
@@ -51,9 +55,34 @@ impl WalFile {
         self.end == HEADERS_BYTES as u64
     }
 
+    /// Whether it holds no record bytes at all.
+    pub(super) fn is_erased(&self) -> bool {
+        self.used <= HEADERS_BYTES as u64
+    }
+
+    /// Overwrites the frames of earlier epochs with zeros. The file is empty, so no replay needs them.
+    pub(super) fn erase(&mut self) -> io::Result<()> {
+        assert!(self.is_empty(), "wal-reused-early: only ended frames are erased");
+        if self.is_erased() {
+            return Ok(());
+        }
+        let mut chunk = vec![0; usize::try_from(STEP_BYTES).expect("a constant fits")];
+        for at in (self.end..self.used).step_by(chunk.len()) {
+            let wanted = usize::try_from((self.used - at).min(STEP_BYTES)).expect("at most a step");
+            let read = self.file.read_at(at, &mut chunk[..wanted])?;
+            // After a clean stop all is zero already, and need not be written at each start.
+            if chunk[..read].chunks(BLOCK_BYTES).any(|block| *block != ZEROS[..block.len()]) {
+                chunk.fill(0);
+                self.file.write_at(at, &[IoSlice::new(&chunk[..read])])?;
+            }
+        }
+        self.file.sync().map_err(io::Error::other)?;
+        self.used = self.end;
+        Ok(())
+    }
+
     /// Returns whether a frame fits, if the file grows to `limit` at most, and takes no space that batches may not.
     pub(super) fn make_room(&mut self, disk: &dyn Disk, frame_bytes: usize, limit: u64) -> io::Result<bool> {
-        static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
         let end = self.end + frame_bytes as u64;
         if end > limit || end <= self.filled {
             return Ok(end <= limit);
@@ -76,6 +105,7 @@ impl WalFile {
     pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_at(self.end, &[IoSlice::new(bytes)])?;
         self.end += bytes.len() as u64;
+        self.used = self.used.max(self.end);
         // A failed sync is final, and must not look like a full disk.
         self.file.sync().map_err(io::Error::other)
     }

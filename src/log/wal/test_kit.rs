@@ -42,6 +42,7 @@ pub(super) enum Step {
     Mark,
     Recycle,
     Drain,
+    Erase,
 }
 
 /// What a log may hold after a crash: a prefix of `entries`, no shorter than `acked`.
@@ -221,6 +222,7 @@ impl Process {
                 self.wal.recycle()?;
             }
             Step::Drain => self.wal.drain()?,
+            Step::Erase => self.wal.erase()?,
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
 
 use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES};
-use super::test_kit::Step::{Append, Drain, Recycle, Roll, Truncate, Write};
+use super::test_kit::Step::{Append, Drain, Erase, Recycle, Roll, Truncate, Write};
 use super::test_kit::{ALL, Model, Outcome, Process, TINY_FILE_BYTES, contents, count, partition};
 use super::{FILES, Wal};
 use crate::flaws::Flaws;
@@ -220,5 +220,32 @@ fn a_deleted_segment_that_a_power_cut_brings_back_is_not_taken_for_a_loss() -> O
     let process = Process::start(&process.lose_unsynced(), &mut model)?;
     assert!(!process.recovered[0].forgotten, "{:?}", process.recovered[0]);
     assert_eq!(process.logs[0].state().last, Some(checkpoint.id));
+    Ok(())
+}
+
+#[test]
+fn an_erasure_leaves_only_headers_even_of_earlier_epochs() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(ALL); 7], &mut model)?;
+    process.run(&[Drain, Write(&[0])], &mut model)?;
+    assert!(!process.wal.is_erased());
+
+    process.run(&[Erase], &mut model)?;
+    assert!(process.wal.is_erased());
+    let disk = process.lose_unsynced();
+    for name in FILES {
+        assert!(used(&contents(&disk, name)?) <= HEADERS_BYTES, "{name}");
+    }
+    Process::recover(&disk, &mut model).map(drop)
+}
+
+#[test]
+fn a_deleted_partition_is_forgotten_without_a_sync() -> Outcome {
+    let (mut process, mut model) = begun()?;
+    process.run(&[Write(ALL)], &mut model)?;
+    let before = process.disk.counters().syncs;
+    process.wal.forget_deleted(partition(1));
+    assert_eq!(process.disk.counters().syncs, before);
+    assert_eq!([0, 1, 2].map(|log| process.wal.has_records_of(partition(log))), [true, false, true]);
     Ok(())
 }

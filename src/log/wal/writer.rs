@@ -36,6 +36,9 @@ pub struct Wal {
     segments: Mutex<[Segments; 2], order::WalSegments>,
     has_full_file: AtomicBool,
     has_ended: AtomicBool,
+    is_paused: AtomicBool,
+    /// Whether a file may hold record bytes: set by a frame, cleared by [`Wal::erase`].
+    has_bytes: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -64,7 +67,14 @@ impl Wal {
             segments: Mutex::default(),
             has_full_file: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
+            has_bytes: AtomicBool::new(true),
         })
+    }
+
+    /// While the WAL is paused, it accepts no frames.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Release);
     }
 
     /// Makes flushes durable with one sync, in place of [`FlushPlan::run`]. Returns `false` if there is no room: the
@@ -80,7 +90,8 @@ impl Wal {
         let places = plans.iter().zip(copies()).map(|(plan, (_, bytes))| Place::new(plan.partition, plan.mark, bytes));
         let mut files = self.files.lock();
         let mut head = files.last.next(places.collect());
-        if self.has_ended.load(Ordering::Acquire) || !self.make_room(&mut files, head.frame_bytes())? {
+        let is_closed = self.has_ended.load(Ordering::Acquire) || self.is_paused.load(Ordering::Acquire);
+        if is_closed || !self.make_room(&mut files, head.frame_bytes())? {
             return Ok(false);
         }
         head.epoch = files.active.epoch;
@@ -94,6 +105,7 @@ impl Wal {
             }
         }
         let frame = head.encode(copies().map(|(_, bytes)| bytes.as_slice()));
+        self.has_bytes.store(true, Ordering::Release);
         files.active.append(&frame).inspect_err(|_| self.has_ended.store(true, Ordering::Release))?;
         files.last = head;
         plans.iter_mut().for_each(|plan| plan.leave_unsynced());
@@ -126,22 +138,29 @@ impl Wal {
     /// As for [`Wal::write`].
     pub fn recycle(&self) -> io::Result<()> {
         let _alone = self.recycling.lock();
-        self.recycle_other()
+        self.recycle_other(false)
     }
 
-    fn recycle_other(&self) -> io::Result<()> {
+    fn recycle_other(&self, erases: bool) -> io::Result<()> {
         let full = match &mut self.files.lock().other {
             // A file is not put back if its segments could not be synced: the next start needs its frames.
             None => return Err(io::Error::other("an earlier sync for the write-ahead log has failed")),
-            other => other.take_if(|other| !other.is_empty()),
+            other => other.take_if(|other| !other.is_empty() || (erases && !other.is_erased())),
         };
         let Some(mut full) = full else { return Ok(()) };
-        let segments: Vec<_> = self.segments.lock()[full.number].values().flatten().cloned().collect();
-        if !self.flaws.has(Flaw::WalReusedEarly) {
-            segments.iter().try_for_each(|segment| sync(segment))?;
+        if !full.is_empty() {
+            let segments: Vec<_> = self.segments.lock()[full.number].values().flatten().cloned().collect();
+            if !self.flaws.has(Flaw::WalReusedEarly) {
+                segments.iter().try_for_each(|segment| sync(segment))?;
+            }
+            full.begin_epoch(full.epoch.wrapping_add(2))?;
+            self.segments.lock()[full.number].clear();
         }
-        full.begin_epoch(full.epoch.wrapping_add(2))?;
-        self.segments.lock()[full.number].clear();
+        match if erases { full.erase() } else { Ok(()) } {
+            // A copy-on-write filesystem needs space for an overwrite. The next call tries again.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => self.has_bytes.store(true, Ordering::Release),
+            erased => erased?,
+        }
         self.files.lock().other = Some(full);
         Ok(())
     }
@@ -152,9 +171,41 @@ impl Wal {
     /// As for [`Wal::write`].
     pub fn drain(&self) -> io::Result<()> {
         let _alone = self.recycling.lock();
-        self.recycle_other()?;
+        self.recycle_other(false)?;
         self.switch(&mut self.files.lock());
-        self.recycle_other()
+        self.recycle_other(false)
+    }
+
+    /// As [`Wal::drain`], and overwrites those records, which may have been deleted from their logs since. Blocks.
+    ///
+    /// # Errors
+    /// As for [`Wal::write`].
+    pub fn erase(&self) -> io::Result<()> {
+        let _alone = self.recycling.lock();
+        self.has_bytes.store(false, Ordering::Release);
+        self.recycle_other(true)?;
+        {
+            let Files { active, other, .. } = &mut *self.files.lock();
+            // If `other` has frames, a write has switched files meanwhile, and the old frames are there already.
+            if let Some(other) = other.as_mut().filter(|other| other.is_empty() && !active.is_erased()) {
+                std::mem::swap(active, other);
+            }
+        }
+        self.recycle_other(true)
+    }
+
+    /// Whether no file holds record bytes.
+    #[must_use]
+    pub fn is_erased(&self) -> bool {
+        !self.has_bytes.load(Ordering::Acquire)
+    }
+
+    /// Lets go of the segments of a deleted partition. Its records stay until the next drain: a replay skips files that
+    /// are gone, and the topic's id is never used again.
+    pub fn forget_deleted(&self, partition: PartitionId) {
+        let removed = self.segments.lock().each_mut().map(|segments| segments.remove(&partition));
+        // Not under the lock: closing a removed file frees all its pages.
+        drop(removed);
     }
 
     /// Drains the WAL for good: it has no room from now on. Blocks.
@@ -163,7 +214,7 @@ impl Wal {
     /// As for [`Wal::write`].
     pub fn close(&self) -> io::Result<()> {
         self.has_ended.store(true, Ordering::Release);
-        self.drain()
+        self.erase()
     }
 
     /// Whether it has records of a partition. It must be drained then, before that log is opened again.
