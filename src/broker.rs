@@ -139,6 +139,7 @@ impl Broker {
         }
         listeners.open()?;
         let admin = health::start_admin(&config, &env.clock, security, partitions, stopping.clone()).await?;
+        wal::activate(&env.disk, home, &partitions.flusher).await?;
         let kafka_addresses = listeners.addresses();
         let listener = tokio::spawn(server::serve_all(Arc::clone(&context), listeners.sockets, stopping));
         let boot_id = env.boot_id;

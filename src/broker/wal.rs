@@ -9,9 +9,11 @@ use tokio::sync::watch;
 use super::error::BrokerError;
 use super::identity::{self, DataDir, IdentityError};
 use crate::flaws::Flaws;
-use crate::log::disk::Disk;
+use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
 use crate::log::wal::{self, Replayed, Wal};
+use crate::raft::Flusher;
+use crate::raft::blocking::on_disk;
 
 /// Replays the write-ahead log if the last run has left records in it, and notes that it has none. Blocks.
 pub(super) fn replay(disk: &Arc<dyn Disk>, journal: &Journal, flaws: Flaws) -> Result<Replayed, IdentityError> {
@@ -31,7 +33,7 @@ pub(super) fn replay(disk: &Arc<dyn Disk>, journal: &Journal, flaws: Flaws) -> R
     Ok(replayed)
 }
 
-/// Opens the write-ahead log, after [`replay`]. On a full disk the broker does without it. Blocks.
+/// Opens the write-ahead log after [`replay`], paused until [`activate`]. On a full disk the broker does without it. Blocks.
 pub(super) fn open(
     disk: &Arc<dyn Disk>,
     file_bytes: u64,
@@ -40,12 +42,31 @@ pub(super) fn open(
 ) -> Result<Option<Wal>, IdentityError> {
     let opened = Wal::open(Arc::clone(disk), file_bytes, epoch, flaws);
     let opened = opened.map_err(|source| IdentityError::Io { doing: "open the write-ahead log", source });
-    match opened.and_then(|wal| identity::note_wal(disk, true).map(|()| wal)) {
+    unless_full(opened.inspect(|wal| wal.set_paused(true)))
+}
+
+/// Marks the data directory as one with a write-ahead log, and lets that accept frames. This is the last step of a start,
+/// so that a start that fails leaves a directory that versions without a write-ahead log can open.
+pub(super) async fn activate(disk: &Arc<dyn Disk>, home: &Arc<DataDir>, flusher: &Flusher) -> Result<(), BrokerError> {
+    let Some(wal) = flusher.wal() else { return Ok(()) };
+    loop {
+        let home = Arc::clone(home);
+        match unless_full(on_disk(disk, Lane::Read, move || home.note_wal(true)).await?) {
+            // Another broker is raising the cluster's level.
+            Err(IdentityError::Busy) => tokio::time::sleep(Duration::from_millis(10)).await,
+            noted => break wal.set_paused(noted?.is_none()),
+        }
+    }
+    Ok(())
+}
+
+fn unless_full<T>(outcome: Result<T, IdentityError>) -> Result<Option<T>, IdentityError> {
+    match outcome {
         Err(error) if is_full(&error) => {
             tracing::warn!("the disk has no room for the write-ahead log: small writes are slower until a restart");
             Ok(None)
         }
-        opened => opened.map(Some),
+        outcome => outcome.map(Some),
     }
 }
 
