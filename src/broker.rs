@@ -20,6 +20,7 @@ mod reassignment;
 pub mod repair;
 mod resource_metrics;
 mod retry;
+mod set_aside;
 mod tasks;
 mod topic_defaults;
 mod transaction_metrics;
@@ -323,6 +324,7 @@ impl Parts {
         tasks.spawn(partitions::online_repair::run(repair, controller, replicas, stopping.clone()));
         tasks.spawn(scrub.run(stopping.clone()));
         tasks.spawn(wal::keep_tidy(Arc::clone(&partitions.flusher), stopping.clone()));
+        tasks.spawn(set_aside::run(Arc::clone(disk), Arc::clone(&partitions.clock), config.broker.set_aside_seconds));
         let (data_dir, flusher) = (config.broker.data_dir.clone(), Arc::clone(&partitions.flusher));
         tasks.spawn(data_dir_watch::run(data_dir, Arc::clone(disk), flusher, stopping.clone()));
         if let Some(reassignment) = reassignment {

@@ -38,6 +38,7 @@ id = 7
 data_dir = "/var/lib/ottla"
 rack = "a"
 durability = "page-cache"
+set_aside_seconds = 20
 [kafka]
 listen = "0.0.0.0:9093"
 advertise = "broker.example.com:0"

@@ -78,6 +78,8 @@ pub struct Broker {
     pub rack: Option<String>,
     /// When an acknowledged record is safe, for topics that do not say it themselves.
     pub durability: Durability,
+    /// How long the bytes that recovery or repair has set aside are kept.
+    pub set_aside_seconds: u32,
 }
 
 /// When a write counts.
@@ -308,7 +310,13 @@ pub struct Admin {
 
 impl Default for Broker {
     fn default() -> Self {
-        Self { id: BrokerId(1), data_dir: "./ottla-data".into(), rack: None, durability: Durability::Fsync }
+        Self {
+            id: BrokerId(1),
+            data_dir: "./ottla-data".into(),
+            rack: None,
+            durability: Durability::Fsync,
+            set_aside_seconds: 7 * 24 * 3_600,
+        }
     }
 }
 
@@ -454,6 +462,7 @@ const KEYS: &[Key] = &[
     key("broker", "data_dir", |c, v| v.path().map(|dir| c.broker.data_dir = dir)),
     key("broker", "rack", |c, v| v.text_or_empty().map(|rack| c.broker.rack = rack)),
     key("broker", "durability", |c, v| v.word(Durability::WORDS).map(|word| c.broker.durability = word)),
+    key("broker", "set_aside_seconds", |c, v| v.number(1, u32::MAX).map(|n| c.broker.set_aside_seconds = n)),
     key("kafka", "listen", |c, v| v.address().map(|address| c.kafka.listen = address)),
     key("kafka", "advertise", |c, v| v.address_or_empty().map(|address| c.kafka.advertise = address)),
     key("kafka", "protocol", |c, v| v.word(Protocol::WORDS).map(|word| c.kafka.protocol = word)),

@@ -24,6 +24,7 @@ const AROUND: [(&str, &str); 11] = [
 /// Whether 0 and -1 are allowed: as Kafka documents it, if Kafka has the same config.
 const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("broker.id", true, false),
+    ("broker.set_aside_seconds", false, false),
     ("cluster.move_bytes_per_second", true, false),
     ("cluster.transaction_version", false, false),
     ("topics.partitions", false, false),

@@ -43,6 +43,7 @@ mod recovery;
 pub mod repair;
 pub mod retention;
 mod segment;
+pub(crate) mod set_aside;
 mod synced_dirs;
 #[cfg(test)]
 mod test_kit;

@@ -23,6 +23,8 @@ pub(super) const CUT: &str = ".cut";
 
 /// The suffix of a file with bytes that a repair took out.
 pub(super) const DAMAGED: &str = ".damaged";
+/// The suffix of a cleaned segment that the journal does not list.
+pub(super) const UNLISTED: &str = ".unlisted";
 
 /// A segment's name: where it begins, and its generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -8,11 +8,9 @@ use super::manifest::{CleanedFile, Manifest};
 use crate::ids::Offset;
 use crate::log::disk::{Disk, Open};
 use crate::log::entry::{Fault, Point};
-use crate::log::name::{INDEX, LOG, SegmentName};
+use crate::log::name::{INDEX, LOG, SegmentName, UNLISTED};
 use crate::log::segment::{DamagedRange, Segment, path};
-
-/// Follows the name of a segment that was set aside.
-const UNLISTED: &str = ".unlisted";
+use crate::log::set_aside;
 
 /// A log's cleaned segments at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,7 +64,7 @@ impl CleanedSet {
                     disk.remove_file(&path)?;
                 } else {
                     tracing::error!(path, "the journal does not list this cleaned segment; it is kept as *{UNLISTED}");
-                    disk.rename(&path, &format!("{path}{UNLISTED}"))?;
+                    set_aside::rename(disk, &path, &format!("{path}{UNLISTED}"))?;
                     // Before an empty file takes the place of the missing one, which hides that it was missing.
                     disk.sync_dir(dir)?;
                 }

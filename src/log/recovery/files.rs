@@ -150,7 +150,7 @@ impl Files {
         let mut bytes = 0;
         for file in self.live.drain(from..) {
             bytes += file.len;
-            disk.rename(&path(dir, file.name, LOG), &path(dir, file.name, CUT))?;
+            crate::log::set_aside::rename(disk, &path(dir, file.name, LOG), &path(dir, file.name, CUT))?;
             remove_indexes_of(disk, dir, file.name)?;
             self.changed = true;
         }

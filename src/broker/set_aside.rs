@@ -1,0 +1,31 @@
+//! Deletes the files that recovery and repair have set aside, after `broker.set_aside_seconds`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::clock::Clock;
+use crate::ids::Timestamp;
+use crate::log::disk::{Disk, Lane};
+use crate::log::set_aside::remove_expired;
+use crate::raft::blocking::on_disk;
+
+/// A sweep lists the directories of all partitions, so it runs seldom unless the period is short.
+const SWEEP_EVERY_MAX: Duration = Duration::from_secs(3_600);
+const FIRST_SWEEP_AFTER_MAX: Duration = Duration::from_secs(30);
+
+/// Runs until it is dropped.
+pub(super) async fn run(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, kept_seconds: u32) {
+    let every = Duration::from_secs((kept_seconds / 10).max(1).into()).min(SWEEP_EVERY_MAX);
+    let mut pause = every.min(FIRST_SWEEP_AFTER_MAX);
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, every)).await;
+        let (swept, before) = (Arc::clone(&disk), Timestamp(clock.now().0 - i64::from(kept_seconds) * 1000));
+        match on_disk(&disk, Lane::Background, move || remove_expired(swept.as_ref(), before)).await {
+            Ok(Ok(removed)) => {
+                removed.iter().for_each(|path| tracing::info!(path, "deleted an expired set-aside file"))
+            }
+            Ok(Err(error)) => tracing::warn!(%error, "could not delete expired set-aside files; it is retried"),
+            Err(_) => return,
+        }
+    }
+}

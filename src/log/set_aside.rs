@@ -1,0 +1,41 @@
+//! Files that recovery and repair set aside for the operator. They hold record bytes, so they expire.
+
+use std::io::{self, ErrorKind};
+
+use super::disk::{Disk, Open};
+use super::name::{CUT, DAMAGED, TOPICS, UNLISTED};
+use crate::ids::Timestamp;
+
+/// Sets a file aside. Its modification time becomes the present, from which its expiry counts.
+pub(super) fn rename(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
+    let file = disk.open(from, Open::Existing)?;
+    file.set_len(file.len()?)?;
+    disk.rename(from, to)
+}
+
+/// Removes the files that were set aside before `before`, and returns their paths. Blocks.
+pub(crate) fn remove_expired(disk: &dyn Disk, before: Timestamp) -> io::Result<Vec<String>> {
+    let (mut directories, mut removed) = (vec![TOPICS.to_owned()], Vec::new());
+    while let Some(directory) = directories.pop() {
+        for entry in unless_gone(disk.list(&directory))?.unwrap_or_default() {
+            let path = format!("{directory}/{}", entry.name);
+            if entry.is_dir {
+                directories.push(path);
+            } else if [CUT, DAMAGED, UNLISTED].iter().any(|suffix| path.ends_with(suffix))
+                && unless_gone(disk.modified(&path))?.flatten().is_some_and(|at| at < before)
+                && unless_gone(disk.remove_file(&path))?.is_some()
+            {
+                removed.push(path);
+            }
+        }
+    }
+    Ok(removed)
+}
+
+/// A topic may be deleted during the walk.
+fn unless_gone<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
