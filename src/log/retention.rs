@@ -40,8 +40,8 @@ impl fmt::Display for RetentionRules {
 
 /// Returns the log start that retention asks for, if it is above the present one. `bytes` is the topic's limit by size,
 /// if it has one. `is_old` says whether all records of a segment are past their time; it is called only where that
-/// matters. The result may be the end of the active segment, if that is old, too: [`super::Log::roll`] it, so that it
-/// can be deleted.
+/// matters. The result may lie in the active segment, if that is old or the limit is 0: [`super::Log::roll`] it, so that
+/// it can be deleted.
 ///
 /// # Errors
 /// Those of `is_old`.
@@ -52,6 +52,11 @@ pub fn new_log_start<E>(
     bytes: Option<u64>,
     mut is_old: impl FnMut(&SegmentInfo) -> Result<bool, E>,
 ) -> Result<Option<NewLogStart>, E> {
+    // Even with a write in flight: a busy log would never be emptied otherwise.
+    if bytes == Some(0) {
+        let by = RetentionRules { size: true, time: false };
+        return Ok((high_watermark > log_start).then_some(NewLogStart { log_start: high_watermark, by }));
+    }
     // For clients, everything below log start is deleted already.
     let counted = segments.iter().filter(|segment| segment.next_offset > log_start);
     let mut size: u64 = counted.clone().map(|segment| segment.size_bytes).sum();
@@ -61,7 +66,7 @@ pub fn new_log_start<E>(
             break;
         }
         let rest = size - segment.size_bytes;
-        let too_large = segment.sealed && bytes.is_some_and(|bytes| rest >= bytes);
+        let too_large = bytes.is_some_and(|bytes| rest >= bytes);
         if !too_large && !is_old(segment)? {
             break;
         }
@@ -131,7 +136,9 @@ mod tests {
         assert_eq!(start(0, Some(4000), 0, 400), None);
         assert_eq!(start(0, Some(3001), 0, 400), None);
         assert_eq!(start(0, Some(3000), 0, 400), Some(100));
-        assert_eq!(start(0, Some(0), 0, 400), Some(300), "the active segment stays");
+        assert_eq!(start(0, Some(0), 0, 400), Some(400), "a limit of 0 takes the active segment too");
+        assert_eq!(start(0, Some(0), 0, 390), Some(390), "also while a write is in flight");
+        assert_eq!(start(0, Some(1), 0, 400), Some(300));
         assert_eq!(start(0, Some(1000), 250, 400), Some(300), "what log start has passed is not counted");
     }
 }

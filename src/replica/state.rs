@@ -297,6 +297,16 @@ impl Replica {
     /// # Errors
     /// If the log fails.
     pub fn retention_due(&self, now: Timestamp, by_time: bool) -> Result<Option<NewLogStart>, LogError> {
+        self.retention_due_in_round(now, by_time, true)
+    }
+
+    /// As [`Replica::retention_due`]. `retention.bytes=0` removes the active segment only with `may_empty`.
+    pub(crate) fn retention_due_in_round(
+        &self,
+        now: Timestamp,
+        by_time: bool,
+        may_empty: bool,
+    ) -> Result<Option<NewLogStart>, LogError> {
         if self.term().is_none() {
             return Ok(None);
         }
@@ -312,6 +322,7 @@ impl Replica {
             return Ok(None);
         }
         let bytes = config.retention_bytes.and_then(|bytes| u64::try_from(bytes).ok());
+        let bytes = bytes.map(|bytes| bytes.max(u64::from(!may_empty)));
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
         let oldest = ms.map(|ms| Timestamp(now.0.saturating_sub(ms)));
         let is_old = |segment: &SegmentInfo| oldest.map_or(Ok(false), |oldest| log.is_older(segment, oldest));
@@ -325,8 +336,11 @@ impl Replica {
     pub fn roll_below_log_start(&self) -> Result<(), LogError> {
         let marks = self.watermarks();
         let state = self.log().state();
-        let is_cleaned = self.log().active_start().is_some_and(|(_, first)| first < self.log().cleaned().cut_limit);
-        if !is_cleaned && (marks.log_start == Offset(0) || marks.log_start != state.log_end_offset) {
+        // With `retention.bytes=0` the next round deletes the rest, if the segment has ended by then.
+        let emptied = if self.config().retention_bytes == Some(0) { marks.log_start } else { Offset(0) };
+        let removed_below = self.log().cleaned().cut_limit.max(emptied);
+        let has_removed = self.log().active_start().is_some_and(|(_, first)| first < removed_below);
+        if !has_removed && (marks.log_start == Offset(0) || marks.log_start != state.log_end_offset) {
             return Ok(());
         }
         self.log().roll().inspect_err(|_| self.published.purgeable.store(true, Ordering::Relaxed))

@@ -16,7 +16,7 @@ RECORDS = [b"record %d" % number for number in range(10)]
 
 def set_retention_bytes(cluster: Cluster, topic: str, value: str) -> None:
     with Wire(cluster.bootstrap) as wire:
-        expect("error code of the config change", wire.set_topic_config(topic, "retention.bytes", value), 0)
+        wait_for("error code of the config change", lambda: wire.set_topic_config(topic, "retention.bytes", value), 0)
 
 
 def offsets(cluster: Cluster) -> tuple[int, int]:

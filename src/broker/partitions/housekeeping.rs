@@ -183,7 +183,13 @@ impl Turn {
         if self.checkpoint {
             self.replica.group().checkpoint().await;
         }
-        if self.touched || look.full { visit(partitions, &self.replica, look).await } else { None }
+        // Emptying a partition rolls its log, so a busy one is emptied only as often as it gets a checkpoint.
+        let may_empty = self.checkpoint && self.replica.config().retention_bytes == Some(0);
+        if self.touched || look.full || may_empty {
+            visit(partitions, &self.replica, look, may_empty).await
+        } else {
+            None
+        }
     }
 }
 
@@ -217,12 +223,12 @@ struct Round {
     by_time: bool,
 }
 
-async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round) -> Option<Expired> {
+async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round, may_empty: bool) -> Option<Expired> {
     let mut expired = None;
     let (looked_at, now) = (Arc::clone(replica), partitions.clock.now());
     let look = move || {
         looked_at.roll_by_age(now)?;
-        looked_at.retention_due(now, round.by_time)
+        looked_at.retention_due_in_round(now, round.by_time, may_empty)
     };
     match on_disk(&partitions.disk, Lane::Background, look).await {
         Ok(Ok(Some(due))) => expired = move_log_start(&partitions.metrics, replica, due).await,
