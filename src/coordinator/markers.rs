@@ -35,7 +35,7 @@ impl Transactions {
             replica,
             Arc::clone(&self.clock),
             replica.log().disk(),
-            self.setup.clone(),
+            self.begin_term(replica.id()),
             Some(Box::new(debts)),
         )
     }

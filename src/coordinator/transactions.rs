@@ -1,7 +1,8 @@
 //! The transaction coordinators on this broker, and how a request reaches the one of its id on any broker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{Semaphore, oneshot};
 
@@ -20,6 +21,7 @@ use crate::protocol::value::Text;
 use crate::raft::Node;
 use crate::raft::transport::link::Link;
 use crate::replica::ReplicaSet;
+use crate::sync::Mutex;
 
 /// Transactions whose markers are on their way at a time: a hundred thousand may time out together.
 const DELIVERIES_MAX: usize = 1024;
@@ -35,6 +37,8 @@ pub struct Transactions {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) setup: Setup,
     pub(super) deliveries: Semaphore,
+    /// [`Setup::led_until_connection`] of each partition that this broker has led; `u64::MAX` while it leads.
+    led_until: Mutex<BTreeMap<PartitionId, u64>>,
 }
 
 impl Transactions {
@@ -56,7 +60,22 @@ impl Transactions {
             clock: Arc::clone(clock),
             setup: Setup { flaws: node.flaws(), ..Setup::default() },
             deliveries: Semaphore::new(DELIVERIES_MAX),
+            led_until: Mutex::default(),
         })
+    }
+
+    /// Returns the setup of a coordinator that starts now.
+    pub(super) fn begin_term(&self, partition: PartitionId) -> Setup {
+        let led_until = self.led_until.lock().insert(partition, u64::MAX).unwrap_or(0);
+        Setup { led_until_connection: Arc::new(AtomicU64::new(led_until)), ..self.setup.clone() }
+    }
+
+    /// Stops a partition's coordinator, if it runs here.
+    pub fn stop(&self, partition: PartitionId) {
+        self.coordinators.stop(partition);
+        if let Some(led_until) = self.led_until.lock().get_mut(&partition).filter(|it| **it == u64::MAX) {
+            *led_until = self.setup.next_connection.load(Ordering::Relaxed);
+        }
     }
 
     /// Returns the number of a client's new connection: higher than those of all earlier ones.

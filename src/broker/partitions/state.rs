@@ -68,7 +68,7 @@ impl Partitions {
     /// Ends the coordinator of a partition, of whichever kind.
     pub(super) fn stop_coordinator(&self, id: PartitionId) {
         self.coordinators.stop(id);
-        self.transactions.coordinators.stop(id);
+        self.transactions.stop(id);
     }
 
     /// Returns a partition whose log should be open and is not. It may have bytes that were never synced.

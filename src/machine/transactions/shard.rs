@@ -55,6 +55,9 @@ pub struct Setup {
     pub limits: Limits,
     /// The number that the next client's connection to this broker gets.
     pub next_connection: Arc<AtomicU64>,
+    /// Connections with lower numbers were open while this broker last led the partition. Only the first shard of a term
+    /// uses it: a shard that is loaded again has forgotten the connections of this term, so all earlier ones count.
+    pub led_until_connection: Arc<AtomicU64>,
     /// The bug that is planted, if one is.
     pub flaws: Flaws,
 }
@@ -158,7 +161,8 @@ impl Shard for TransactionShard {
     type Loading = TransactionLoading;
 
     fn new(loaded: TransactionLoading, setup: Setup) -> (Self, Vec<String>) {
-        let (now, connection) = (loaded.now, setup.next_connection.load(Ordering::Relaxed));
+        let led_until = setup.led_until_connection.swap(u64::MAX, Ordering::Relaxed);
+        let (now, connection) = (loaded.now, setup.next_connection.load(Ordering::Relaxed).min(led_until));
         let mut shard = Self { setup, ..Self::default() };
         for (id, mut transaction) in loaded.read {
             if shard.setup.flaws.has(Flaw::MarkersForgotten) {
