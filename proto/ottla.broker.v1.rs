@@ -374,6 +374,9 @@ pub struct BeatRequest {
     /// Groups that the sender leads in which voters are behind.
     #[prost(message, repeated, tag = "10")]
     pub behind: ::prost::alloc::vec::Vec<Behind>,
+    /// Whether the sender's disk is full. Older brokers neither send nor read this.
+    #[prost(bool, optional, tag = "11")]
+    pub is_disk_full: ::core::option::Option<bool>,
 }
 /// Voters of a group that lack something of what its leader had a moment ago, by their brokers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

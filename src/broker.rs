@@ -330,6 +330,7 @@ impl Parts {
         if let Some(reassignment) = reassignment {
             let (this, meets) = (Arc::clone(reassignment), Arc::clone(membership));
             tasks.spawn(reassignment::group_members::run(this, move || meets.meet_all(), stopping.clone()));
+            tasks.spawn(reassignment::full_disk::run(Arc::clone(reassignment), Arc::clone(disk)));
             tasks.spawn(partitions::unclean_recovery::run(Arc::clone(partitions), stopping.clone()));
         }
     }

@@ -30,7 +30,11 @@ pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> boo
     let fits = |replica: &ReplicaId| {
         *replica != group.me() && node.is_alive(replica.broker) && members.is_caught_up(*replica, BEHIND_MAX)
     };
-    let able: Vec<ReplicaId> = voters.iter().copied().filter(fits).collect();
+    let mut able: Vec<ReplicaId> = voters.iter().copied().filter(fits).collect();
+    let has_space = |replica: &ReplicaId| !node.full_disks.is_full(replica.broker);
+    if to.is_none() && able.iter().any(has_space) {
+        able.retain(has_space);
+    }
     let spread = usize::try_from(group.id().partition.0).unwrap_or(0);
     let to = match to {
         Some(to) => able.contains(&to).then_some(to),
@@ -56,8 +60,10 @@ pub async fn elect_preferred(
         };
         let preferred = controller.read(|controller| controller.replicas(id)?.first().copied());
         match preferred {
-            Some(preferred) if preferred != replica.group().me() => elect_one(node, &replica, preferred).await,
-            _ => Elected::NotNeeded,
+            Some(preferred) if preferred == replica.group().me() => Elected::NotNeeded,
+            Some(preferred) if node.full_disks.is_full(preferred.broker) => Elected::Unavailable,
+            Some(preferred) => elect_one(node, &replica, preferred).await,
+            None => Elected::NotNeeded,
         }
     };
     let distinct: BTreeSet<PartitionId> = partitions.iter().copied().collect();

@@ -118,7 +118,11 @@ impl Transactions {
         if replica.coordinates() {
             return self
                 .groups
-                .inspect(id, move |turn| turn.shard.end_transaction(turn.now, marker, turn.out))
+                .inspect(id, move |turn| {
+                    let before = turn.out.records.len();
+                    turn.shard.end_transaction(turn.now, marker, turn.out);
+                    turn.out.may_use_reserve |= turn.out.records.len() > before;
+                })
                 .await
                 .is_ok();
         }

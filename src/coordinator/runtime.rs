@@ -20,11 +20,13 @@ use crate::ids::{PartitionId, Term};
 use crate::log::disk::{Disk, Lane};
 use crate::machine::last_values::LastValues;
 use crate::machine::shard::{Effects, Loading, Moment, Now, Record, Shard, Ticket};
+use crate::machine::transaction_state::Admission;
 use crate::net::BoxFuture;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::compression::Compression;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::record::{BatchBuilder, NewRecord};
+use crate::raft::reserve::Purpose;
 use crate::replica::{Replica, Waited};
 use crate::sync::{Mutex, RwLock, end_broker_on_panic};
 
@@ -276,7 +278,8 @@ impl<S: Shard> Task<S> {
                     // Another broker may have committed something since the turn began. These answers would hide it.
                     break;
                 }
-                if !records.is_empty() && !self.commit(&replica, records, &mut waiting, &receiver).await {
+                let purpose = if out.may_use_reserve { Purpose::Commands } else { Purpose::Records };
+                if !records.is_empty() && !self.commit(&replica, records, purpose, &mut waiting, &receiver).await {
                     // What keeps it from committing, such as a full disk, does not pass at once.
                     tokio::time::sleep(REST_AFTER_FAILURE).await;
                     break;
@@ -461,6 +464,7 @@ impl<S: Shard> Task<S> {
         &self,
         replica: &Arc<Replica>,
         records: Vec<Record>,
+        purpose: Purpose,
         waiting: &mut Waiting<S::Answer>,
         receiver: &RequestReceiver<S>,
     ) -> bool {
@@ -475,7 +479,7 @@ impl<S: Shard> Task<S> {
                 bytes <= BATCH_BYTES_MAX
             });
             let (now, later) = records.split_at(fitting.count().max(1));
-            if !self.commit_batch(replica, now, waiting, receiver).await {
+            if !self.commit_batch(replica, now, purpose, waiting, receiver).await {
                 return false;
             }
             records = later;
@@ -487,6 +491,7 @@ impl<S: Shard> Task<S> {
         &self,
         replica: &Arc<Replica>,
         records: &[Record],
+        purpose: Purpose,
         waiting: &mut Waiting<S::Answer>,
         receiver: &RequestReceiver<S>,
     ) -> bool {
@@ -497,7 +502,7 @@ impl<S: Shard> Task<S> {
         }
         let batch = builder.build();
         let header = BatchHeader::parse(&batch).expect("it was just built");
-        let mut appended = replica.append(batch, header).await;
+        let mut appended = replica.append_for(batch, header, Admission::Unverified, purpose).await;
         let outcome = loop {
             match appended.outcome(None).await {
                 Waited::Outcome(outcome) => break outcome,

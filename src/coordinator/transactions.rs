@@ -14,17 +14,21 @@ use crate::cluster::transaction_calls::{self, Joined};
 use crate::controller::ControllerHandle;
 use crate::flaws::Flaw;
 use crate::ids::{BrokerId, PartitionId, ProducerId};
+use crate::log::LogError;
 use crate::machine::controller::names::TRANSACTIONS_TOPIC;
 use crate::machine::transactions::{Answer, Join, Request, Setup, Transaction, TransactionShard};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::raft::Node;
+use crate::raft::reserve::{Purpose, reserve};
 use crate::raft::transport::link::Link;
 use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
 /// Transactions whose markers are on their way at a time: a hundred thousand may time out together.
 const DELIVERIES_MAX: usize = 1024;
+/// The space that a request must find, beside its id, if it may begin or extend a transaction.
+const REQUEST_BYTES: u64 = 4 << 10;
 
 /// The transaction coordinators on this broker, and what they reach.
 pub struct Transactions {
@@ -78,6 +82,18 @@ impl Transactions {
         }
     }
 
+    /// Whether a coordinator here has only the reserve left, which is for ending transactions.
+    async fn is_full(&self, partition: PartitionId, id: &str) -> bool {
+        let Some(replica) = self.replicas.get(partition).filter(|replica| replica.term().is_some()) else {
+            return false;
+        };
+        replica.has_full_followers()
+            || matches!(
+                reserve(replica.log(), REQUEST_BYTES + id.len() as u64, Purpose::Records).await,
+                Err(LogError::Full)
+            )
+    }
+
     /// Returns the number of a client's new connection: higher than those of all earlier ones.
     #[must_use]
     pub fn number_connection(&self) -> u64 {
@@ -103,12 +119,17 @@ impl Transactions {
     /// The coordinator's refusal, or that it is not here or cannot commit.
     pub async fn ask(&self, id: &Text, request: Request) -> Result<Answer, ErrorCode> {
         let partition = self.coordinator_of(id)?;
+        let is_full = !matches!(request, Request::End { commits: true, .. }) && self.is_full(partition, id).await;
         let mut spare = None;
         loop {
             let is_early = self.setup.flaws.has(Flaw::EndBeforePrepare) && matches!(request, Request::End { .. });
             let (id, request) = (id.clone(), request.clone());
-            let work: Work<TransactionShard> =
-                Box::new(move |turn, ticket| turn.shard.handle(turn.now, &id, request, spare, ticket, turn.out));
+            let work: Work<TransactionShard> = Box::new(move |turn, ticket| {
+                if is_full && turn.shard.adds_state(&id, &request) {
+                    return turn.out.answer(ticket, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                }
+                turn.shard.handle(turn.now, &id, request, spare, ticket, turn.out);
+            });
             let answer = if is_early {
                 self.ask_early(partition, work).await
             } else {

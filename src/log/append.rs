@@ -165,7 +165,8 @@ impl Log {
         let granted = match active.as_ref().filter(|active| fits(active, bytes)) {
             Some(active) => {
                 let end = active.lock().end.pos;
-                allocate(active, end.saturating_add(needed), u64::MAX)
+                // Allocating ahead would give the whole reserve to the first few logs.
+                allocate(active, end.saturating_add(needed), self.disk.space().map_or(0, room_for_batches))
             }
             None => self.roll_to(&mut writer, first, needed).map(drop),
         };
@@ -361,7 +362,23 @@ impl Log {
 
 /// How much of a disk's free space batches may take.
 pub(crate) fn room_for_batches(space: Space) -> u64 {
-    space.free_bytes.saturating_sub(KEPT_FREE_BYTES.min(space.total_bytes / KEPT_FREE_PART))
+    space.free_bytes.saturating_sub(kept_free(space))
+}
+
+/// Whether a disk counts as full, with `margin` times the usual margin: what batches may still take is so little that
+/// large ones are refused, and the rest will be soon.
+pub(crate) fn is_disk_full(space: Space, margin: u64) -> bool {
+    room_for_batches(space) <= margin * kept_free(space) / 4
+}
+
+/// Whether a follower may store a coordinator's records in the reserve. They may end transactions, which only their
+/// leader knows, so they must leave some of it to commands.
+pub(crate) fn has_reserve_left(space: Space, bytes: u64) -> bool {
+    space.free_bytes.saturating_sub(bytes) > kept_free(space) / 4
+}
+
+fn kept_free(space: Space) -> u64 {
+    KEPT_FREE_BYTES.min(space.total_bytes / KEPT_FREE_PART)
 }
 
 /// The highest timestamp of a batch, if it has one.

@@ -54,7 +54,7 @@ mod unflushed;
 pub mod wal;
 
 pub use aborted_index::Aborted;
-pub(crate) use append::room_for_batches;
+pub(crate) use append::{has_reserve_left, is_disk_full, room_for_batches};
 pub use checkpoint::{Checkpoint, FilePosition, FlushedPoint};
 pub use disk::{mem_disk, mmap};
 pub use error::{Damage, LogError, ReadError};

@@ -94,6 +94,8 @@ pub struct Effects<A> {
     pub records: Vec<Record>,
     /// Which request gets which answer.
     pub answers: Vec<(Ticket, A)>,
+    /// Whether the records end a transaction, and so may use the space that a full disk keeps in reserve.
+    pub may_use_reserve: bool,
     /// The names of changed things that are one large record each. It is written once, at the end of the turn
     /// ([`Shard::end_turn`]).
     changed: BTreeSet<Text>,
@@ -105,7 +107,14 @@ pub struct Effects<A> {
 impl<A> Default for Effects<A> {
     fn default() -> Self {
         let (records, answers) = (Vec::new(), Vec::new());
-        Self { records, answers, changed: BTreeSet::new(), changed_bytes: 0, changed_bytes_max: 0 }
+        Self {
+            records,
+            answers,
+            may_use_reserve: false,
+            changed: BTreeSet::new(),
+            changed_bytes: 0,
+            changed_bytes_max: 0,
+        }
     }
 }
 

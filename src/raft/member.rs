@@ -10,7 +10,7 @@ use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 
 use super::applier::decode_stored_membership;
 use super::core::{Core, Metrics, Raft, Stopped};
-use super::reserve::{Purpose, reserve};
+use super::reserve::{Purpose, reserve, reserve_for_coordinator};
 use super::settings::VOTE_TIMEOUT;
 use super::shared_machine::SharedMachine;
 use super::transport::ReplicaHandle;
@@ -139,7 +139,12 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn reserve(&self, bytes: u64, what: Purpose) -> BoxFuture<'_, Result<(), LogError>> {
-        Box::pin(reserve(&self.log, bytes, what))
+        Box::pin(async move {
+            match reserve(&self.log, bytes, what).await {
+                Err(LogError::Full) if self.machine.reads_records() => reserve_for_coordinator(&self.log, bytes).await,
+                reserved => reserved,
+            }
+        })
     }
 
     fn append(&self, requests: BoxStream<'static, AppendRequest>) -> BoxFuture<'_, Answers> {

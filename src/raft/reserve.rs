@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::blocking::on_disk;
 use crate::log::disk::Lane;
-use crate::log::{Log, LogError};
+use crate::log::{Log, LogError, has_reserve_left};
 
 /// What the space is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +28,16 @@ pub async fn reserve(log: &Arc<Log>, bytes: u64, what: Purpose) -> Result<(), Lo
     let make = move || match what {
         Purpose::Records => own.reserve(bytes),
         Purpose::Commands => own.reserve_command(bytes),
+    };
+    on_disk(&log.disk(), Lane::Write, make).await.unwrap_or(Err(LogError::Closed))
+}
+
+/// Reserves space on a follower for a coordinator's records that found none, if enough of the reserve is left.
+pub(super) async fn reserve_for_coordinator(log: &Arc<Log>, bytes: u64) -> Result<(), LogError> {
+    let own = Arc::clone(log);
+    let make = move || match has_reserve_left(own.disk().space()?, bytes) {
+        true => own.reserve_command(bytes),
+        false => Err(LogError::Full),
     };
     on_disk(&log.disk(), Lane::Write, make).await.unwrap_or(Err(LogError::Closed))
 }

@@ -12,6 +12,7 @@ use super::submission::{Submission, SubmitError, Submitted};
 use crate::ids::RaftIndex;
 use crate::machine::transaction_state::Admission;
 use crate::protocol::batch::BatchHeader;
+use crate::raft::reserve::Purpose;
 
 /// How often a wait looks whether the leader may still serve.
 const LEASE_LOOK: Duration = Duration::from_millis(100);
@@ -47,10 +48,21 @@ impl Replica {
 
     /// As [`Replica::append`], for a batch that may belong to a transaction.
     pub async fn append_as(self: &Arc<Self>, batch: Bytes, header: BatchHeader, admission: Admission) -> Appended {
+        self.append_for(batch, header, admission, Purpose::Records).await
+    }
+
+    /// As [`Replica::append_as`]. With [`Purpose::Commands`] the batch may use the reserve of a full disk.
+    pub(crate) async fn append_for(
+        self: &Arc<Self>,
+        batch: Bytes,
+        header: BatchHeader,
+        admission: Admission,
+        purpose: Purpose,
+    ) -> Appended {
         let (tell, outcome) = oneshot::channel();
         // The receiver is gone if the client's connection is.
         let done = Box::new(move |result| drop(tell.send(result)));
-        self.submit(Submission { batch, header, admission, done }).await;
+        self.submit_for(Submission { batch, header, admission, done }, purpose).await;
         Appended { replica: Arc::clone(self), outcome, cut_off: None }
     }
 }

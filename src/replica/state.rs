@@ -25,6 +25,7 @@ use crate::machine::transaction_state::TransactionalProducer;
 use crate::machine::{Committed, Machine, Payload};
 use crate::protocol::batch::BatchHeader;
 use crate::raft::blocking::on_disk;
+use crate::raft::reserve::Purpose;
 use crate::raft::{Flusher, Group};
 use crate::sync::{Mutex, order};
 
@@ -140,8 +141,12 @@ impl Replica {
 
     /// Hands a batch to the partition. Waits while the queue is full, so that one connection's batches stay in order.
     pub async fn submit(&self, submission: Submission) {
-        if let Err(mpsc::error::SendError(Request::Batch(refused))) =
-            self.requests.send(Request::Batch(submission)).await
+        self.submit_for(submission, Purpose::Records).await;
+    }
+
+    pub(super) async fn submit_for(&self, submission: Submission, purpose: Purpose) {
+        if let Err(mpsc::error::SendError(Request::Batch(refused, _))) =
+            self.requests.send(Request::Batch(submission, purpose)).await
         {
             (refused.done)(Err(SubmitError::NotLeader));
         }
@@ -344,6 +349,11 @@ impl Replica {
             return Ok(());
         }
         self.log().roll().inspect_err(|_| self.published.purgeable.store(true, Ordering::Relaxed))
+    }
+
+    /// Whether so many followers have a full disk that a new batch would reach no majority.
+    pub(crate) fn has_full_followers(&self) -> bool {
+        self.published.node.full_disks.block_majority(self.group.me().broker, || self.group.members().voters)
     }
 
     /// Stops serving. Requests that wait are answered with a retriable error.

@@ -6,6 +6,7 @@ use crate::ids::{Offset, PartitionId};
 use crate::machine::producer_state::Refusal;
 use crate::machine::transaction_state::Admission;
 use crate::protocol::batch::BatchHeader;
+use crate::raft::reserve::Purpose;
 
 /// A batch handed to a partition.
 pub struct Submission {
@@ -50,7 +51,7 @@ pub enum SubmitError {
 
 /// A request to a partition's leader task.
 pub(crate) enum Request {
-    Batch(Submission),
+    Batch(Submission, Purpose),
     /// A command for the partition's machine, and what to call with its outcome.
     Command(Bytes, Box<dyn FnOnce(Result<(), SubmitError>) + Send>),
 }

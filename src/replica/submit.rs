@@ -28,7 +28,7 @@ pub(super) async fn run(
         let Some(replica) = replica.upgrade() else { return };
 
         match request {
-            Request::Batch(submission) => propose_batch(&replica, &shared, submission).await,
+            Request::Batch(submission, purpose) => propose_batch(&replica, &shared, submission, purpose).await,
             Request::Command(body, done) => propose_command(&replica, &shared, body, done).await,
         }
     }
@@ -67,17 +67,21 @@ async fn with_room<T>(
         match step(has_room) {
             Ok(taken) => return Ok(taken),
             Err(Lacks::Leadership) => return Err(SubmitError::NotLeader),
+            // Ends of transactions and deletions would wait behind a batch that cannot be committed.
+            Err(Lacks::Room(_)) if what == Purpose::Records && replica.has_full_followers() => {
+                return Err(SubmitError::StorageFull(replica.id));
+            }
             Err(Lacks::Room(bytes)) => check_reserved(replica, reserve(replica.log(), bytes, what).await)?,
         }
         has_room = true;
     }
 }
 
-async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submission) {
+async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submission, purpose: Purpose) {
     let Submission { batch, header, admission, done } = submission;
     // On a full disk, a marker that readers wait for may take of the reserve. No transaction opens there, so they are few.
     let ended = admission.marker().and_then(|marker| replica.transactional_producer(marker.producer.id)?.open);
-    let purpose = if ended.is_some() { Purpose::Commands } else { Purpose::Records };
+    let purpose = if ended.is_some() { Purpose::Commands } else { purpose };
     let (machine, is_new) = (replica.machine(), replica.is_new());
     let step = |has_room| shared.take_batch(&header, admission, has_room, is_new, machine, || progress(replica));
     match with_room(replica, purpose, step).await {
@@ -92,7 +96,7 @@ async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submissio
             done(if applied { answered(answer) } else { Err(SubmitError::NotLeader) });
         }),
         Ok(Step::Propose(term, place)) => {
-            if ended.is_none() {
+            if purpose == Purpose::Records {
                 replica.flusher.room.granted();
             }
             let proposal = shared.clone();

@@ -1,4 +1,4 @@
-"""One of three brokers has a full disk. Needs root, for a tmpfs in a private mount namespace."""
+"""One or two of three brokers have a full disk. Needs root, for a tmpfs in a private mount namespace."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from .fixtures import (
     Checks,
     commit_offsets,
     create_topic,
+    delete_records,
     expect_success,
     new_producer,
     ottla,
@@ -38,6 +39,7 @@ FULL, HEALTHY = 3, 1
 ORDERS, EVENTS, TRANSACTION_STATE = "orders", "events", "__transaction_state"
 TOPICS = {ORDERS: 3, EVENTS: 3, TRANSACTION_STATE: 16, "__consumer_offsets": 16}
 DISK_MIB = 200
+STORAGE_ERROR = 56
 # Less than the broker keeps free for itself.
 FREE_BYTES = 3 << 20
 TRANSACTION_TIMEOUT_MS = 20_000
@@ -126,11 +128,41 @@ def check_leaderships_stay_away(cluster: Cluster) -> None:
                 time.sleep(0.1)
 
 
-def run(home: Path) -> None:
-    enter_own_mounts()
-    disk = home / f"data-{FULL}"
+def small_disk(home: Path, broker: int) -> Path:
+    disk = home / f"data-{broker}"
     disk.mkdir()
     programs.loud("mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(disk))
+    return disk
+
+
+def two_full_disks(home: Path) -> None:
+    """The leader has space, but a batch would reach no majority, and everything else would wait behind it."""
+    enter_own_mounts()
+    disks = [small_disk(home, broker) for broker in (2, 3)]
+    with running_cluster(home, 3) as cluster:
+        create_topic(cluster, ORDERS, TOPICS[ORDERS])
+        transaction_coordinator(cluster.bootstrap, "any")
+        wait_for_preferred_leaders(cluster, ORDERS)
+        (partition,) = led_by(cluster, HEALTHY, ORDERS)
+        producer = new_producer(cluster, {"transactional.id": "any", "transaction.timeout.ms": 600_000})
+        producer.init_transactions(DEADLINE_SECONDS)
+        producer.begin_transaction()
+        send(producer, ORDERS, [b"committed"], partition)
+
+        for disk in disks:
+            fill_disk(disk / "filler")
+        with Wire(cluster.brokers[HEALTHY].bootstrap) as wire:
+            # Small batches fit into the space that the followers have allocated, until the leader knows of their disks.
+            batch = batch_of([b"x"], now_ms())
+            wait_for("the error code of Produce", lambda: wire.produce(ORDERS, partition, batch)[0], STORAGE_ERROR)
+        producer.commit_transaction(DEADLINE_SECONDS)
+        wait_for("the first value", lambda: read_committed(cluster, ORDERS, partition)[:1], [b"committed"])
+        delete_records(cluster, ORDERS, 1, partition)
+
+
+def run(home: Path) -> None:
+    enter_own_mounts()
+    disk = small_disk(home, FULL)
 
     with running_cluster(home, 3) as cluster, Checks() as checks:
         for topic in (ORDERS, EVENTS):

@@ -293,8 +293,8 @@ impl Reassignment {
                 preferred.filter(|preferred| !controller.is_draining(preferred.broker))
             });
             let Some(preferred) = preferred.filter(|preferred| *preferred != replica.group().me()) else { continue };
-            if availability.is_steady(preferred.broker) && hand_over(&self.node, replica.group(), Some(preferred)).await
-            {
+            let can_lead = availability.is_steady(preferred.broker) && !self.node.full_disks.is_full(preferred.broker);
+            if can_lead && hand_over(&self.node, replica.group(), Some(preferred)).await {
                 tracing::debug!(partition = %replica.id(), to = %preferred, "gave a leadership back");
                 returned += 1;
             }

@@ -47,6 +47,7 @@ pub(in crate::cli) struct Broker {
     pub(in crate::cli) rack: Option<String>,
     pub(in crate::cli) is_up: bool,
     pub(in crate::cli) is_drained: bool,
+    pub(in crate::cli) is_disk_full: bool,
     pub(in crate::cli) leaders: usize,
     pub(in crate::cli) replicas: usize,
 }
@@ -155,6 +156,8 @@ impl Health {
         count(self.under_replicated.len(), "partition under-replicated", "partitions under-replicated");
         let away = self.brokers.values().filter(|broker| !broker.is_up).count();
         count(away, "broker is not there", "brokers are not there");
+        let full = self.brokers.iter().filter(|(_, broker)| broker.is_disk_full);
+        problems.extend(full.map(|(id, _)| format!("disk full on broker {id}")));
         problems
     }
 
@@ -180,7 +183,11 @@ impl Health {
     pub(in crate::cli) fn broker_rows(&self) -> Vec<[String; 6]> {
         let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let row = |(id, broker): (&i32, &Broker)| {
-            let state = if broker.is_up { "up" } else { "not there" };
+            let state = match (broker.is_up, broker.is_disk_full) {
+                (true, false) => "up",
+                (true, true) => "up, disk full",
+                (false, _) => "not there",
+            };
             let state = match (broker.is_drained, broker.replicas) {
                 (false, _) => state.to_owned(),
                 (true, 0) => format!("{state}, drained"),
@@ -199,7 +206,9 @@ impl Health {
                    "is_drained": broker.is_drained, "leaders": broker.leaders, "replicas": broker.replicas})
         };
         let list = |all: &[Partition]| all.iter().take(limit).map(Partition::json).collect::<Vec<_>>();
+        let full: Vec<_> = self.brokers.iter().filter(|(_, broker)| broker.is_disk_full).map(|(id, _)| id).collect();
         json!({"cluster_id": self.cluster_id, "healthy": self.is_healthy(), "problems": self.problems(),
+               "brokers_with_full_disk": full,
                "level": self.levels.map(|levels| levels.now), "controller": self.controller, "brokers": self.brokers.iter().map(broker).collect::<Vec<_>>(),
                "topics": self.topics, "partitions": self.partitions,
                "leaderless_partitions": self.leaderless.len(), "leaderless": list(&self.leaderless),

@@ -10,6 +10,8 @@ use super::upgrade::levels;
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use crate::cli::value;
+use crate::log::disk::Space;
+use crate::log::is_disk_full;
 use crate::machine::controller::configs::DRAIN;
 use crate::protocol::api::ApiKey;
 use crate::protocol::messages::describe_cluster::DescribeClusterBroker;
@@ -19,14 +21,16 @@ use crate::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsT
 use crate::protocol::messages::list_partition_reassignments::OngoingTopicReassignment;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::messages::{
-    DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
-    ListOffsetsRequest, ListPartitionReassignmentsRequest,
+    DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeLogDirsRequest,
+    DescribeTopicPartitionsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
 };
 
 /// DescribeConfigs' and AlterConfigs' number for brokers.
 pub(in crate::cli) const BROKER_RESOURCE: i8 = 4;
 /// The time between two looks of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
+/// How long a broker may take to report its free space.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 /// DescribeCluster's number for the endpoints of brokers.
 const BROKERS: i8 = 1;
 /// ListOffsets's numbers for the end of a log, and for the replica of the broker that is asked, leader or not.
@@ -104,7 +108,23 @@ pub(in crate::cli) async fn measured(client: &mut Client, limit: usize) -> Resul
     let mut health = look(client).await?;
     let shown = health.under_replicated.len().min(limit);
     measure(client, &mut health.under_replicated[..shown]).await;
+    find_full_disks(client, &mut health).await;
     Ok(health)
+}
+
+/// Asks each running broker for its free space. One that does not answer, or refuses, is not marked.
+async fn find_full_disks(client: &mut Client, health: &mut Health) {
+    let up = health.brokers.iter().filter(|(_, broker)| broker.is_up);
+    let requests = up.map(|(id, _)| (*id, DescribeLogDirsRequest { topics: Some(Vec::new()) })).collect();
+    for (id, response) in client.ask_each(requests, client.timeout().min(SPACE_TIMEOUT)).await {
+        let spaces = response.into_iter().flat_map(|response| response.results).filter_map(|directory| {
+            let (total_bytes, free_bytes) =
+                (directory.total_bytes.try_into().ok()?, directory.usable_bytes.try_into().ok()?);
+            Some(Space { total_bytes, free_bytes })
+        });
+        let is_full = spaces.into_iter().any(|space| is_disk_full(space, 1));
+        health.brokers.entry(id).and_modify(|broker| broker.is_disk_full = is_full);
+    }
 }
 
 /// Asks leaders, and the replicas behind them, for the ends of their logs. Without an answer the lag is unknown.

@@ -204,6 +204,8 @@ impl Shard for TransactionShard {
 
     /// Writes each changed id once, however many requests have changed it.
     fn end_turn(&mut self, out: &mut Effects) {
+        // On a full disk, requests that would add state are refused before they get here: see `adds_state`.
+        out.may_use_reserve = true;
         for id in out.take_changed() {
             out.records.push(Record { key: record::key(&id), value: self.get(&id).map(record::value) });
         }
@@ -225,6 +227,25 @@ impl TransactionShard {
     /// The transactions that are ongoing, or owed markers.
     pub fn open(&self) -> impl Iterator<Item = &Transaction> {
         self.used(Use::Now).filter_map(|(_, id)| self.get(id))
+    }
+
+    /// Whether a request may store more than the end of a transaction.
+    #[must_use]
+    pub fn adds_state(&self, id: &str, request: &Request) -> bool {
+        let ongoing = self.get(id).filter(|transaction| transaction.state == State::Ongoing);
+        match request {
+            // A new producer aborts the ongoing transaction first.
+            Request::Init { .. } => ongoing.is_none(),
+            Request::Join(join) => {
+                let has_all = |it: &Transaction| join.partitions.iter().all(|(id, _)| it.partitions.contains(id));
+                join.adds && !ongoing.is_some_and(has_all)
+            }
+            // Aborting nothing bumps the epoch, as often as a producer likes.
+            Request::End { producer, commits: false, bumps_epoch: true, .. } => self.get(id).is_some_and(|it| {
+                it.producer == *producer && matches!(it.state, State::Empty | State::Complete { .. })
+            }),
+            Request::End { .. } => false,
+        }
     }
 
     /// Decides a request, and answers it now or when markers are delivered. `spare`: see [`Answer::NeedsProducerId`].

@@ -198,3 +198,54 @@ fn a_flood_of_ids_is_refused_or_pushes_out_its_own() {
     }
     assert_eq!(kit.add(next, 0), joined(2));
 }
+
+/// Returns the answer to an EndTxn of the old protocol over connection 5, after each of `loads` loads in one term.
+fn ends_after_a_move(led_until_connection: u64, loads: usize) -> Option<Answer> {
+    let mut kit = Kit::default();
+    let producer = producer(kit.init("a", None));
+    kit.add(producer, 0);
+
+    kit.shard.setup.next_connection.store(9, Ordering::Relaxed);
+    kit.shard.setup.led_until_connection.store(led_until_connection, Ordering::Relaxed);
+    for _ in 0..loads {
+        kit.shard = kit.load();
+    }
+    kit.ask("a", Request::End { producer, commits: true, bumps_epoch: false, connection: 5 })
+}
+
+#[test]
+fn after_a_move_an_old_connection_is_refused_only_if_it_was_open_in_an_earlier_term() {
+    let refused = Some(Answer::OldConnection);
+    assert_ne!(ends_after_a_move(0, 1), refused, "this broker has never led");
+    assert_ne!(ends_after_a_move(5, 1), refused, "it was opened after this broker led");
+    assert_eq!(ends_after_a_move(6, 1), refused, "it was open while this broker led");
+    assert_eq!(ends_after_a_move(0, 2), refused, "a second load has forgotten this term's connections");
+}
+
+#[test]
+fn within_a_term_an_end_needs_a_connection_as_new_as_that_of_any_join() {
+    let mut kit = Kit::default();
+    let producer = producer(kit.init("a", None));
+    for (partition, connection) in [(0, 5), (1, 3)] {
+        let mut partitions = Partitions::default();
+        partitions.insert(PartitionId { topic: TopicId([3; 16]), partition: PartitionIndex(partition) }, "orders");
+        kit.ask("a", Request::Join(Join { producer, partitions, adds: true, connection: Some(connection) }));
+    }
+    let end = |connection| Request::End { producer, commits: true, bumps_epoch: false, connection };
+    assert_eq!(kit.ask("a", end(4)), Some(Answer::OldConnection));
+    kit.ask("a", end(5));
+    assert_eq!(kit.state(), "PrepareCommit");
+}
+
+#[test]
+fn only_what_ends_an_ongoing_transaction_adds_no_state() {
+    let mut kit = Kit::default();
+    let producer = producer(kit.init("a", None));
+    let requests = [
+        Request::Init { timeout_ms: 1, expected: None },
+        Request::End { producer, commits: false, bumps_epoch: true, connection: 0 },
+    ];
+    assert!(requests.iter().all(|request| kit.shard.adds_state("a", request)));
+    kit.add(producer, 0);
+    assert!(!requests.iter().any(|request| kit.shard.adds_state("a", request)));
+}

@@ -135,7 +135,8 @@ impl Node {
             self.liveness().beat(to, now)
         };
         let mut client = link.liveness();
-        let call = client.beat(link.request(wire::put_beat(self.me, beat)));
+        let beat = proto::BeatRequest { is_disk_full: self.full_disks.get(self.me), ..wire::put_beat(self.me, beat) };
+        let call = client.beat(link.request(beat));
         // An answer that comes later than this gives no lease.
         match timeout(LEASE, call).await {
             Ok(Ok(reply)) => match wire::ack(&reply.into_inner()) {

@@ -2,6 +2,7 @@
 
 mod awake;
 mod beats;
+mod full_disks;
 mod peer_log;
 mod served;
 mod serving;

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::awake::Awake;
+use super::full_disks::FullDisks;
 use super::served::{self, ServingHook};
 use super::watchdog::Watchdog;
 use crate::flaws::{Flaw, Flaws};
@@ -57,6 +58,7 @@ pub struct Node {
     handed_over: Mutex<BTreeMap<PartitionId, Term>>,
     groups: Groups,
     pub(in crate::raft) awake: Awake,
+    pub(crate) full_disks: FullDisks,
     /// The voters of groups that have a replica here, both sets while they change.
     pub(super) voters: Mutex<BTreeMap<PartitionId, BTreeSet<ReplicaId>>>,
     pub(super) peers: Arc<Peers>,
@@ -99,6 +101,7 @@ impl Node {
             looks_at_pending: AtomicBool::new(false),
             handed_over: Mutex::default(),
             awake: Awake::default(),
+            full_disks: FullDisks::default(),
             began,
             groups,
             voters,

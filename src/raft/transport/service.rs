@@ -239,11 +239,13 @@ async fn vote_for(
 impl Liveness for Service {
     async fn beat(&self, request: Request<proto::BeatRequest>) -> Result<Response<proto::BeatReply>, Status> {
         self.check(&request)?;
+        let is_disk_full = request.get_ref().is_disk_full;
         let (from, beat) = wire::beat(request.into_inner())?;
         let ack = self.node.heard(from, beat);
         let ack = ack.ok_or_else(|| {
             Status::not_found(format!("broker {} does not belong to this cluster, or has sent a later beat", from.0))
         })?;
+        self.node.full_disks.set(from, is_disk_full);
         Ok(Response::new(wire::put_ack(ack)))
     }
 }

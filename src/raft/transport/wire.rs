@@ -195,6 +195,7 @@ pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
         refusals: beat.refusals,
         relays: beat.relays.into_iter().map(relay).collect(),
         behind: beat.behind.into_iter().map(behind).collect(),
+        is_disk_full: None,
     }
 }
 
@@ -260,7 +261,12 @@ pub fn size_bytes(frame: &proto::AppendFrame) -> usize {
 
 /// Whether a request has batches among its entries.
 pub fn has_records(frame: &proto::AppendFrame) -> bool {
-    frame.entries.iter().any(|entry| matches!(entry.payload, Some(entry::Payload::Records(_))))
+    // A transaction's marker is no client's record: like a command, it may use the reserve of a full disk.
+    let is_marker = |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
+    frame
+        .entries
+        .iter()
+        .any(|entry| matches!(&entry.payload, Some(entry::Payload::Records(batch)) if !is_marker(batch)))
 }
 
 /// A follower's answer on the wire.

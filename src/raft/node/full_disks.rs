@@ -1,0 +1,63 @@
+//! Which brokers have a full disk, as their heartbeats report it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::ids::{BrokerId, ReplicaId};
+use crate::sync::Mutex;
+
+/// Includes this broker. Older brokers report nothing, and have no entry.
+#[derive(Debug, Default)]
+pub(crate) struct FullDisks {
+    by_broker: Mutex<BTreeMap<BrokerId, bool>>,
+    /// Spares writes the lock while no disk is full.
+    is_any_full: AtomicBool,
+}
+
+impl FullDisks {
+    pub(crate) fn set(&self, broker: BrokerId, is_full: Option<bool>) {
+        let mut all = self.by_broker.lock();
+        let before = match is_full {
+            Some(is_full) => all.insert(broker, is_full),
+            None => all.remove(&broker),
+        };
+        if before != is_full {
+            self.is_any_full.store(all.values().any(|it| *it), Ordering::Relaxed);
+        }
+    }
+
+    /// Whether full disks keep an entry of `leader` from reaching a majority of one of the sets of `voters`.
+    pub(crate) fn block_majority(&self, leader: BrokerId, voters: impl FnOnce() -> Vec<BTreeSet<ReplicaId>>) -> bool {
+        let is_blocked = |voters: &BTreeSet<ReplicaId>| {
+            2 * voters.iter().filter(|it| it.broker == leader || !self.is_full(it.broker)).count() <= voters.len()
+        };
+        self.is_any_full.load(Ordering::Relaxed) && voters().iter().any(is_blocked)
+    }
+
+    /// Whether a broker's disk is full, if that is known.
+    pub(crate) fn get(&self, broker: BrokerId) -> Option<bool> {
+        self.by_broker.lock().get(&broker).copied()
+    }
+
+    pub(crate) fn is_full(&self, broker: BrokerId) -> bool {
+        self.get(broker) == Some(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::cluster_kit::replica;
+
+    #[test]
+    fn two_full_followers_of_three_voters_block_the_majority() {
+        let disks = FullDisks::default();
+        let blocks = |leader| disks.block_majority(BrokerId(leader), || vec![[1, 2, 3].map(replica).into()]);
+        disks.set(BrokerId(2), Some(true));
+        assert!(!blocks(1));
+        disks.set(BrokerId(3), Some(true));
+        assert_eq!([1, 2].map(blocks), [true, false], "a leader checks its own disk itself");
+        disks.set(BrokerId(3), None);
+        assert!(!blocks(1));
+    }
+}
