@@ -28,6 +28,9 @@ const COMPACTION_SNAPSHOT_VERSION: u8 = 4;
 /// The most bytes that a coordinator's batch may unpack to. Only brokers write such batches, and uncompressed.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
+/// Producer state up to this size is checkpointed however little was written: it costs no more than the sync.
+const SMALL_STATE_BYTES: u64 = 16 << 10;
+
 // Tags of commands: stored, and so never reused.
 const LOG_START: u8 = 1;
 const EXPIRE_PRODUCERS: u8 = 2;
@@ -231,7 +234,9 @@ impl Machine for PartitionMachine {
     }
 
     fn snapshot_size_hint(&self) -> u64 {
-        self.values.as_ref().map_or(0, |values| values.bytes())
+        let producers = self.producers.snapshot_bytes() + self.transactions.snapshot_bytes();
+        let producers = if producers > SMALL_STATE_BYTES { producers } else { 0 };
+        producers + self.values.as_ref().map_or(0, |values| values.bytes())
     }
 
     fn snapshot(&self) -> Bytes {

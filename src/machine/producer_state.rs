@@ -267,6 +267,11 @@ impl ProducerState {
         }
     }
 
+    /// Roughly the size of what [`ProducerState::write`] writes, with two batches for each producer.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        43 * self.producers.len() as u64
+    }
+
     /// Reads what [`ProducerState::write`] wrote.
     ///
     /// # Errors

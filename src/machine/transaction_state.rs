@@ -227,6 +227,11 @@ impl TransactionState {
         }
     }
 
+    /// Roughly the size of what [`TransactionState::write`] writes.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        53 * self.producers.len() as u64
+    }
+
     /// Reads what [`TransactionState::write`] wrote.
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         let mut state = Self::default();

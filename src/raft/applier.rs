@@ -280,7 +280,8 @@ impl Applier {
     /// other places do not count: segments are deleted only up to such a roll.
     fn is_worth_at_roll(&self) -> bool {
         let snapshot_bytes = self.machine.snapshot_size_hint();
-        if snapshot_bytes == 0 {
+        // Every roll of an ordinary topic gets one: deleted records leave the disk only up to such a checkpoint.
+        if snapshot_bytes == 0 || !self.reads_records {
             return true;
         }
         let durable = self.journal.group(self.log.id()).checkpoints;
