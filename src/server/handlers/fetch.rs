@@ -325,6 +325,8 @@ impl Fetch {
                     let read = replica.read_committed(marks, offset, limit, &mut self.patience).await;
                     read.map(|(fetched, found)| {
                         aborted = found;
+                        // kafkajs relies on this order, and would deliver aborted records otherwise.
+                        aborted.sort_by_key(|transaction| transaction.first);
                         fetched
                     })
                 } else {
