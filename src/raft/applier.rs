@@ -447,7 +447,7 @@ fn snapshot_of(checkpoint: Checkpoint) -> io::Result<SnapshotOf<TypeConfig, Chec
 const NO_INDEX: u64 = u64::MAX;
 
 /// Encodes a membership with the id of the entry that set it: a checkpoint's opaque part.
-fn encode_stored_membership(stored: &RaftStoredMembership) -> Bytes {
+pub(super) fn encode_stored_membership(stored: &RaftStoredMembership) -> Bytes {
     let mut out = Vec::with_capacity(64);
     let (term, index) = stored.log_id().as_ref().map_or((0, NO_INDEX), |id| (log_id(id).term.0, id.index()));
     out.extend_from_slice(&term.to_be_bytes());

@@ -96,6 +96,10 @@ impl ReplicaHandle for GroupMember {
         ReplicaState { alive: standing.alive && self.core.is_whole(), ..standing }
     }
 
+    fn has_applied(&self, index: RaftIndex) -> bool {
+        self.core.metrics(|metrics| metrics.last_applied.is_some_and(|applied| applied.index() >= index.0))
+    }
+
     fn voted(&self) -> Option<Term> {
         self.voted
     }

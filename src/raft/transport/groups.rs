@@ -49,6 +49,11 @@ pub trait ReplicaHandle: Send + Sync {
         None
     }
 
+    /// Whether it has applied the entry at `index`. Raft then ignores a snapshot up to there.
+    fn has_applied(&self, _index: RaftIndex) -> bool {
+        false
+    }
+
     /// Its state.
     fn standing(&self) -> ReplicaState;
     /// The term that it had voted in when its core was started: its term at least, until the core reports one.

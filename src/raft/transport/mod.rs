@@ -33,6 +33,8 @@ mod route;
 pub mod serve;
 pub mod service;
 mod session;
+#[cfg(test)]
+mod snapshot_tests;
 pub mod wire;
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, clippy::cast_possible_truncation, clippy::unwrap_used)]

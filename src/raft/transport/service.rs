@@ -184,8 +184,10 @@ impl Replication for Service {
         }
         let snapshot = Checkpoint::from_bytes(bytes.into())
             .ok_or_else(|| Status::invalid_argument("a snapshot that cannot be read"))?;
+        // A leader that does not know how far this replica is may send a snapshot that it has applied already.
+        let needs_cleaned = head.is_cleaned && !member.has_applied(snapshot.id.index);
         if let Some(log) =
-            member.log().filter(|_| head.is_cleaned && !self.node.flaws().has(Flaw::SnapshotWithoutCleaned))
+            member.log().filter(|_| needs_cleaned && !self.node.flaws().has(Flaw::SnapshotWithoutCleaned))
         {
             let copied = cleaned::copy_for_snapshot(&self.node, &log, vote.leader_id.voted_for, &snapshot);
             copied.await.map_err(Status::unavailable)?;
