@@ -314,15 +314,18 @@ pub struct LendCleanedReply {
     #[prost(uint64, tag = "7")]
     pub size_bytes: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EndRequest {
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<Group>,
     /// An entry of which it is asked whether the log holds it.
     #[prost(message, optional, tag = "2")]
     pub holds: ::core::option::Option<LogId>,
+    /// Partitions whose offsets are wanted, for consumer lag. Older brokers ignore this.
+    #[prost(message, repeated, tag = "3")]
+    pub offsets_of: ::prost::alloc::vec::Vec<Group>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EndReply {
     /// None: the log is empty.
     #[prost(message, optional, tag = "1")]
@@ -336,6 +339,19 @@ pub struct EndReply {
     /// Whether this broker leads the group, and a majority listens to it.
     #[prost(bool, tag = "4")]
     pub serves: bool,
+    /// For those of `offsets_of` that are open on this broker.
+    #[prost(message, repeated, tag = "5")]
+    pub offsets: ::prost::alloc::vec::Vec<PartitionOffsets>,
+}
+/// The offsets that consumers can read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionOffsets {
+    #[prost(message, optional, tag = "1")]
+    pub group: ::core::option::Option<Group>,
+    #[prost(int64, tag = "2")]
+    pub log_start: i64,
+    #[prost(int64, tag = "3")]
+    pub high_watermark: i64,
 }
 /// One group, as long lists of them are written.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -17,6 +17,7 @@ mod membership;
 mod otlp;
 mod partitions;
 mod reassignment;
+mod remote_offsets;
 pub mod repair;
 mod resource_metrics;
 mod retry;
@@ -117,6 +118,7 @@ impl Broker {
         let Parts { home, membership, partitions, security, .. } = &parts;
         parts.serve_as_elected();
         if let Some(port) = &port {
+            remote_offsets::serve(&partitions.node, &partitions.replicas);
             membership.meet_all();
             port.serve_all(membership, &partitions.transactions);
             membership.register(port, &listeners).await?;

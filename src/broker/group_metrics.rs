@@ -1,9 +1,10 @@
 //! The metrics of consumer groups, counted whenever `/metrics` is read.
 //!
 //! No coordinator waits for this, and no idle partition is woken. Each coordinator counts its groups and members
-//! between two of its turns. Offsets are read from committed state, and their lag from the published high watermarks.
+//! between two of its turns. Offsets are read from committed state, and their lag from the published high watermarks:
+//! of the replicas here, or else of other brokers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 
 use super::partitions::Partitions;
+use super::remote_offsets::RemoteOffsets;
 use crate::controller::ControllerHandle;
 use crate::coordinator::{GroupCoordinators, Work};
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
@@ -21,6 +23,7 @@ use crate::machine::last_values::LastValues;
 use crate::metrics::{GroupFigures, GroupPosition, Metrics};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
+use crate::raft::Node;
 use crate::replica::ReplicaSet;
 use crate::replica::watermarks::Watermarks;
 
@@ -50,6 +53,8 @@ pub(super) struct GroupCounter {
     pub(super) controller: Arc<ControllerHandle>,
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) metrics: Arc<Metrics>,
+    node: Arc<Node>,
+    remote: Mutex<RemoteOffsets>,
     /// Each coordinator's last count. Requests wait for each other here, so that only one walk runs.
     pub(super) last: Mutex<BTreeMap<PartitionId, Census>>,
 }
@@ -61,6 +66,8 @@ impl GroupCounter {
             controller: Arc::clone(&partitions.controller),
             replicas: Arc::clone(&partitions.replicas),
             metrics: Arc::clone(&partitions.metrics),
+            node: Arc::clone(&partitions.node),
+            remote: Mutex::default(),
             last: Mutex::default(),
         }
     }
@@ -84,23 +91,53 @@ impl GroupCounter {
 
     /// Returns how far the groups have read, and no other figure.
     pub(super) async fn positions(&self) -> GroupFigures {
-        let mut walk = Walk::new(SHOWN_MAX);
+        let mut remote = self.remote.lock().await;
+        remote.refresh(&self.node, &self.controller).await;
+        let (figures, needed) = self.walk(&remote).await;
+        if !remote.track(&needed) {
+            return figures;
+        }
+        remote.refresh(&self.node, &self.controller).await;
+        self.walk(&remote).await.0
+    }
+
+    /// Whether the replica here has a current high watermark: it neither lags nor is being filled.
+    fn is_in_sync(&self, id: PartitionId) -> bool {
+        let me = self.node.me();
+        !self.node.behind(id).contains(&me) && self.controller.read(|controller| controller.holders(id).contains(&me))
+    }
+
+    /// Returns the positions, and the partitions whose offsets must come from other brokers.
+    async fn walk(&self, remote: &RemoteOffsets) -> (GroupFigures, BTreeSet<PartitionId>) {
+        let (mut walk, mut needed) = (Walk::new(SHOWN_MAX), BTreeSet::new());
         for id in self.coordinators.ids() {
             let Some(replica) = self.replicas.get(id) else { continue };
             walk.begin();
-            let marks = |id| self.replicas.get(id).map(|replica| replica.watermarks());
+            let mut marks = |id| {
+                let local = self.replicas.get(id).map(|replica| replica.watermarks());
+                if local.is_some() && self.is_in_sync(id) {
+                    return local;
+                }
+                needed.insert(id);
+                let of_peer = remote.get(id).map(|it| Watermarks {
+                    log_start: it.start,
+                    high_watermark: it.end,
+                    ..Default::default()
+                });
+                of_peer.into_iter().chain(local).max_by_key(|marks| marks.high_watermark)
+            };
             let topic = |name: &str| self.controller.topic_id(name);
             let mut goes_on = true;
             while goes_on {
                 let machine = replica.machine();
                 goes_on = {
                     let machine = machine.lock();
-                    machine.values().is_some_and(|values| walk.go_on(values, KEYS_AT_ONCE, topic, marks))
+                    machine.values().is_some_and(|values| walk.go_on(values, KEYS_AT_ONCE, topic, &mut marks))
                 };
                 tokio::task::yield_now().await;
             }
         }
-        walk.figures()
+        (walk.figures(), needed)
     }
 }
 
@@ -175,7 +212,7 @@ impl Walk {
         values: &LastValues,
         keys_max: usize,
         topic: impl Fn(&str) -> Option<TopicId>,
-        marks: impl Fn(PartitionId) -> Option<Watermarks>,
+        mut marks: impl FnMut(PartitionId) -> Option<Watermarks>,
     ) -> bool {
         let mut last = None;
         let from = self.at.take();
@@ -192,7 +229,7 @@ impl Walk {
                 self.pair = Some(self.pair(prefix, of.group, of.topic, &topic));
             }
             let pair = self.pair.as_mut().expect("it was just made");
-            pair.add(PartitionIndex(i32::from_be_bytes(*partition)), value, &marks);
+            pair.add(PartitionIndex(i32::from_be_bytes(*partition)), value, &mut marks);
         }
         self.at = last.map(Into::into);
         if self.at.is_none() {
@@ -234,7 +271,12 @@ impl Walk {
 }
 
 impl Pair {
-    fn add(&mut self, partition: PartitionIndex, value: &[u8], marks: impl Fn(PartitionId) -> Option<Watermarks>) {
+    fn add(
+        &mut self,
+        partition: PartitionIndex,
+        value: &[u8],
+        mut marks: impl FnMut(PartitionId) -> Option<Watermarks>,
+    ) {
         let Some((_, _, topic)) = self.shown else { return };
         let Ok(committed) = Committed::decode(value) else { return };
         // The offset is of a deleted topic with the same name.

@@ -1,14 +1,15 @@
 //! The replicas of this broker, as their peers reach them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::ops::Range;
+use std::sync::{Arc, OnceLock, Weak};
 
 use futures::stream::BoxStream;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, VoteRequest as Candidacy, VoteResponse,
 };
 
-use crate::ids::{BrokerId, PartitionId, RaftIndex, ReplicaId, Term};
+use crate::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
 use crate::log::{Checkpoint, Log, LogError};
 use crate::net::BoxFuture;
 use crate::raft::reserve::Purpose;
@@ -116,12 +117,16 @@ pub trait VotePolicy: Send + Sync + std::fmt::Debug {
     fn did_not_vote(&self, group: PartitionId, candidate: ReplicaId, term: Term);
 }
 
+/// Returns the log start and the high watermark of a partition that is open here.
+type OffsetsSource = Box<dyn Fn(PartitionId) -> Option<Range<Offset>> + Send + Sync>;
+
 /// The replicas that are open on this broker, by their groups.
 #[derive(Default)]
 pub struct Groups {
     members: RwLock<BTreeMap<PartitionId, Arc<dyn ReplicaHandle>>>,
     /// The logs that peers may borrow from, whether their replicas are open or not.
     logs: RwLock<BTreeMap<PartitionId, Weak<Log>>>,
+    offsets: OnceLock<OffsetsSource>,
 }
 
 impl std::fmt::Debug for Groups {
@@ -159,6 +164,15 @@ impl Groups {
     #[must_use]
     pub fn log(&self, group: PartitionId) -> Option<Arc<Log>> {
         self.logs.read().get(&group).and_then(Weak::upgrade)
+    }
+
+    /// Lets peers ask for readable offsets, which the layer above publishes. To be called once.
+    pub(crate) fn report_offsets(&self, source: OffsetsSource) {
+        self.offsets.get_or_init(|| source);
+    }
+
+    pub(super) fn readable_offsets(&self, group: PartitionId) -> Option<Range<Offset>> {
+        self.offsets.get()?(group)
     }
 
     /// Lets peers reach a replica.

@@ -98,10 +98,11 @@ impl End {
 /// # Errors
 /// If the peer does not answer, or has nothing of it.
 pub(crate) async fn end(link: &Link, group: PartitionId, holds: Option<LogId>) -> Result<End, String> {
-    let request = proto::EndRequest { group: Some(wire::put_group(group)), holds: holds.map(put_id) };
+    let request =
+        proto::EndRequest { group: Some(wire::put_group(group)), holds: holds.map(put_id), offsets_of: Vec::new() };
     match tokio::time::timeout(PATIENCE, link.control().end(link.request(request))).await {
         Ok(Ok(reply)) => {
-            let proto::EndReply { last, committed, holds, serves } = reply.into_inner();
+            let proto::EndReply { last, committed, holds, serves, .. } = reply.into_inner();
             Ok(End { last: last.map(id), committed: committed.map(id), holds, serves })
         }
         Ok(Err(status)) => Err(format!("{link:?}: {}", status.message())),
@@ -114,7 +115,7 @@ pub(super) fn tell_end(node: &Node, request: proto::EndRequest) -> Result<proto:
     let group = wire::group(&request.group.ok_or_else(|| Status::invalid_argument("no group"))?)?;
     let log = node.groups().log(group).ok_or_else(|| Status::not_found(format!("{group} is not open here")))?;
     let End { last, committed, holds, serves } = End::here(node, &log, request.holds.map(id));
-    Ok(proto::EndReply { last: last.map(put_id), committed: committed.map(put_id), holds, serves })
+    Ok(proto::EndReply { last: last.map(put_id), committed: committed.map(put_id), holds, serves, offsets: Vec::new() })
 }
 
 fn id(id: proto::LogId) -> LogId {

@@ -24,6 +24,7 @@ mod disconnects;
 pub mod groups;
 pub(crate) mod lending;
 pub mod link;
+pub(crate) mod offsets;
 pub mod peers;
 mod rate_limit;
 pub(in crate::raft) mod read_budget;

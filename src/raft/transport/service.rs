@@ -18,7 +18,7 @@ use super::proto::refusal::Reason;
 use super::proto::replication_server::{Replication, ReplicationServer};
 use super::proto::{self, vote_request::Kind};
 use super::wire::{self, Malformed};
-use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX, cleaned, lending};
+use super::{CLUSTER, MESSAGE_BYTES_MAX, SNAPSHOT_BYTES_MAX, cleaned, lending, offsets};
 use crate::flaws::Flaw;
 use crate::ids::{BrokerId, Incarnation, Offset, PartitionId, ReplicaId, Term};
 use crate::log::{Checkpoint, LogError};
@@ -214,7 +214,12 @@ impl Replication for Service {
 
     async fn end(&self, request: Request<proto::EndRequest>) -> Result<Response<proto::EndReply>, Status> {
         self.check(&request)?;
-        lending::tell_end(&self.node, request.into_inner()).map(Response::new)
+        let request = request.into_inner();
+        if request.offsets_of.is_empty() {
+            lending::tell_end(&self.node, request).map(Response::new)
+        } else {
+            offsets::report(self.node.groups(), request.offsets_of).map(Response::new)
+        }
     }
 }
 

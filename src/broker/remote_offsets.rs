@@ -1,0 +1,59 @@
+//! The offsets of partitions that consumer groups here read, and that have no in-sync replica on this broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::future::join_all;
+
+use crate::controller::ControllerHandle;
+use crate::ids::{BrokerId, Offset, PartitionId};
+use crate::raft::Node;
+use crate::raft::transport::offsets;
+use crate::replica::ReplicaSet;
+
+/// Lets other brokers ask for the offsets of the replicas here.
+pub(super) fn serve(node: &Node, replicas: &Arc<ReplicaSet>) {
+    // The replicas hold the node.
+    let replicas = Arc::downgrade(replicas);
+    node.groups().report_offsets(Box::new(move |id| {
+        let marks = replicas.upgrade()?.get(id)?.watermarks();
+        marks.applied.map(|_| marks.log_start..marks.high_watermark)
+    }));
+}
+
+/// The last known offsets of the partitions that were needed last time. They stay while no broker answers, so that lag
+/// does not drop during a failover.
+#[derive(Debug, Default)]
+pub(super) struct RemoteOffsets(BTreeMap<PartitionId, Option<Range<Offset>>>);
+
+impl RemoteOffsets {
+    pub(super) fn get(&self, id: PartitionId) -> Option<Range<Offset>> {
+        self.0.get(&id)?.clone()
+    }
+
+    /// Keeps exactly these partitions. Returns whether any is new.
+    pub(super) fn track(&mut self, needed: &BTreeSet<PartitionId>) -> bool {
+        self.0.retain(|id, _| needed.contains(id));
+        let before = self.0.len();
+        needed.iter().for_each(|id| _ = self.0.entry(*id).or_default());
+        self.0.len() > before
+    }
+
+    /// Asks each partition's leader, or any reachable replica of a leaderless one: one call for each broker.
+    pub(super) async fn refresh(&mut self, node: &Node, controller: &ControllerHandle) {
+        let mut by_broker: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+        for id in self.0.keys().copied() {
+            let any = || controller.read(|it| it.holders(id)).into_iter().find(|broker| node.is_alive(*broker));
+            if let Some(broker) = node.leader(id).map(|(leader, _)| leader).or_else(any) {
+                by_broker.entry(broker).or_default().push(id);
+            }
+        }
+        let calls = by_broker
+            .iter()
+            .map(|(broker, ids)| async move { Some(offsets::ask(&*node.peers().link(*broker)?, ids).await) });
+        for (id, offsets) in join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().flatten() {
+            self.0.entry(id).and_modify(|known| *known = Some(offsets));
+        }
+    }
+}

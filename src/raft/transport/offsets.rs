@@ -1,0 +1,45 @@
+//! Asks other brokers for the readable offsets of partitions, for consumer lag. No partition wakes for it.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tonic::Status;
+
+use super::groups::Groups;
+use super::link::Link;
+use super::{proto, wire};
+use crate::ids::{Offset, PartitionId};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Partitions in one call.
+const PARTITIONS_MAX: usize = 10_000;
+
+/// Returns the log start and the high watermark of those partitions that a peer reports in time. Older brokers report
+/// none.
+pub(crate) async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(PartitionId, Range<Offset>)> {
+    let mut found = Vec::new();
+    for some in partitions.chunks(PARTITIONS_MAX) {
+        let request =
+            proto::EndRequest { offsets_of: some.iter().copied().map(wire::put_group).collect(), ..Default::default() };
+        let Ok(Ok(reply)) = tokio::time::timeout(TIMEOUT, link.data().end(link.request(request))).await else { break };
+        found.extend(
+            reply.into_inner().offsets.into_iter().filter_map(|it| {
+                Some((wire::group(&it.group?).ok()?, Offset(it.log_start)..Offset(it.high_watermark)))
+            }),
+        );
+    }
+    found
+}
+
+pub(super) fn report(groups: &Groups, asked: Vec<proto::Group>) -> Result<proto::EndReply, Status> {
+    if asked.len() > PARTITIONS_MAX {
+        return Err(Status::out_of_range(format!(
+            "the offsets of more than {PARTITIONS_MAX} partitions are asked for"
+        )));
+    }
+    let offsets = asked.into_iter().filter_map(|group| {
+        let Range { start, end } = groups.readable_offsets(wire::group(&group).ok()?)?;
+        Some(proto::PartitionOffsets { group: Some(group), log_start: start.0, high_watermark: end.0 })
+    });
+    Ok(proto::EndReply { offsets: offsets.collect(), ..Default::default() })
+}
