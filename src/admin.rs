@@ -1,4 +1,5 @@
-//! The admin port: `/metrics` (OpenMetrics text), `/healthz` (is the process well?) and `/readyz` (does it serve?).
+//! The admin port: `/metrics` (OpenMetrics text), `/healthz` (is the process well?), `/readyz` (does it serve?) and
+//! `/caught-up` (have its replicas been in sync since its start?).
 //!
 //! It has no state of its own: at each request it asks [`Health`] and [`Metrics`]. Requests for other paths go to the
 //! console, if there is one.
@@ -45,6 +46,14 @@ pub trait Health: Send + Sync + 'static {
     /// # Errors
     /// Why it does not.
     fn ready(&self) -> Result<(), String>;
+
+    /// Whether the broker is ready, and each of its replicas has been in sync once since its start.
+    ///
+    /// # Errors
+    /// What is still behind.
+    fn caught_up(&self) -> Result<(), String> {
+        self.ready()
+    }
 
     /// Updates the metrics that are counted only when `/metrics` is read.
     fn update_metrics(&self) -> BoxFuture<'_, ()>;
@@ -106,6 +115,7 @@ where
         .route("/metrics", get(show_metrics))
         .route("/healthz", get(show_healthy))
         .route("/readyz", get(show_ready))
+        .route("/caught-up", get(show_caught_up))
         .fallback(show_console)
         .with_state(Admin { metrics, health });
     // Only a tapped listener passes its own address type on to requests.
@@ -129,6 +139,10 @@ async fn show_healthy(State(admin): State<Admin>) -> Response {
 
 async fn show_ready(State(admin): State<Admin>) -> Response {
     probe(admin.health.ready())
+}
+
+async fn show_caught_up(State(admin): State<Admin>) -> Response {
+    probe(admin.health.caught_up())
 }
 
 async fn show_console(State(admin): State<Admin>, mut request: Request) -> Response {

@@ -3,6 +3,7 @@
 mod admin_listener;
 mod audit;
 mod bootstrap;
+mod caught_up;
 mod cluster_metrics;
 mod compaction;
 mod data_dir_watch;

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::admin_listener::AdminListener;
+use super::caught_up::CaughtUp;
 use super::cluster_metrics::ClusterCounter;
 use super::error::BrokerError;
 use super::group_metrics::GroupCounter;
@@ -33,6 +34,7 @@ struct Probe {
     security: Arc<Security>,
     flusher: Arc<Flusher>,
     stopping: watch::Receiver<bool>,
+    caught_up: CaughtUp,
     cluster: ClusterCounter,
     groups: GroupCounter,
     transactions: TransactionCounter,
@@ -52,6 +54,11 @@ impl Health for Probe {
     fn ready(&self) -> Result<(), String> {
         self.healthy()?;
         if *self.stopping.borrow() { Err("the broker is stopping".to_owned()) } else { Ok(()) }
+    }
+
+    fn caught_up(&self) -> Result<(), String> {
+        self.ready()?;
+        self.caught_up.check()
     }
 
     fn admits(&self, authorization: Option<&str>) -> bool {
@@ -91,6 +98,7 @@ impl Probe {
             security: Arc::clone(security),
             flusher: Arc::clone(flusher),
             stopping,
+            caught_up: CaughtUp::new(partitions),
             cluster,
             groups,
             transactions,
