@@ -97,15 +97,17 @@ def delete_all_pods(fixture: Fixture) -> None:
 
 
 def uninstall_and_cold_start(fixture: Fixture) -> None:
-    """No pod comes back, so only one is admitted. The others stop cleanly when their hooks time out."""
+    """No pod comes back, so at most one is admitted. The others stop cleanly when their hooks time out."""
     hook_seconds = 5
     pods = install(fixture, f"terminationGracePeriodSeconds={SHUTDOWN_SECONDS + hook_seconds}")
     pods.replicas = 0
     pods.run_until("all pods are gone", lambda: not pods.pods)
-    first, *others = pods.stops
-    expect("the first stop", (first.hook_exit_code, first.others_down), (0, []))
-    expect("other hooks that ended early", [stop for stop in others if stop.hook_seconds < hook_seconds], [])
-    expect("the exit code of the second hook", others[0].hook_exit_code, 1)
+    admitted = [stop for stop in pods.stops if stop.hook_exit_code == 0]
+    refused = [stop for stop in pods.stops if stop.hook_exit_code != 0]
+    expect("admitted while another broker was down", [stop for stop in admitted if stop.others_down], [])
+    expect("admitted pods after the first", admitted[1:], [])
+    expect("refused hooks that ended early", [stop for stop in refused if stop.hook_seconds < hook_seconds], [])
+    expect("the exit code of the first refused hook", refused[0].hook_exit_code, 1)
 
     pods.replicas = 3
     pods.await_rollout()

@@ -1,10 +1,12 @@
 //! `ottla cluster ...`: the cluster as a whole.
 
+mod can_stop;
 mod certs;
 mod drain;
 pub(super) mod health;
 mod remove;
 pub(super) mod status;
+mod stop_lock;
 mod unsafe_recover;
 mod upgrade;
 
@@ -26,6 +28,7 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Args),
+    CanStop(can_stop::Args),
     UnsafeRecover(unsafe_recover::Args),
     Drain(drain::Args),
     Remove(remove::Args),
@@ -37,6 +40,7 @@ enum Command {
 pub fn run(args: &Args) -> Exit {
     match &args.command {
         Command::Status(args) => connect::run(status::run(args)),
+        Command::CanStop(args) => connect::run(can_stop::run(args)),
         Command::Drain(args) => connect::run(drain::run(args)),
         Command::Remove(args) => connect::run(remove::run(args)),
         Command::Upgrade(args) => connect::run(upgrade::run(args)),

@@ -163,17 +163,22 @@ async fn measure(client: &mut Client, partitions: &mut [Partition]) {
 /// Returns the cluster's state.
 pub(in crate::cli) async fn look(client: &mut Client) -> Result<Health, ClientError> {
     let cluster = describe(client).await?;
-    let partitions = match described(client).await {
-        // An older broker lacks the API.
-        Err(ClientError::Version { .. }) => {
-            client.metadata(None, false).await?.topics.into_iter().flat_map(of_metadata).collect()
-        }
-        described => described?,
-    };
+    let partitions = partitions(client).await?;
     let moves = Moves { under_way: under_way(client).await?, drained: drained(client, &cluster).await? };
     let mut health = Health::of(&cluster, partitions, moves);
     health.levels = levels(client).await?;
     Ok(health)
+}
+
+/// Returns all partitions.
+pub(super) async fn partitions(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
+    match described(client).await {
+        // An older broker lacks the API.
+        Err(ClientError::Version { .. }) => {
+            Ok(client.metadata(None, false).await?.topics.into_iter().flat_map(of_metadata).collect())
+        }
+        described => described,
+    }
 }
 
 /// The moves of replicas that are under way.
@@ -261,7 +266,7 @@ fn of_description(topic: DescribeTopicPartitionsResponseTopic) -> impl Iterator<
     })
 }
 
-fn of_metadata(topic: MetadataResponseTopic) -> impl Iterator<Item = Partition> {
+pub(super) fn of_metadata(topic: MetadataResponseTopic) -> impl Iterator<Item = Partition> {
     let name = topic.name.as_deref().unwrap_or_default().to_owned();
     topic.partitions.into_iter().map(move |it| Partition {
         topic: name.clone(),

@@ -59,7 +59,8 @@ and they resolve while pods terminate, when the client Service may have no endpo
   {{- $brokers = append $brokers (printf "%s-%d.%s:9092" (include "ottla.name" $) . (include "ottla.domain" $)) -}}
 {{- end -}}
 {{- /* The last 30 seconds of the grace period are for the broker's clean shutdown. */ -}}
-{{- $timeout := sub (int .Values.terminationGracePeriodSeconds) 30 -}}
+{{- /* `helm upgrade --reuse-values` from an older chart leaves the value unset. */ -}}
+{{- $timeout := sub (.Values.terminationGracePeriodSeconds | default 600 | int) 30 -}}
 {{- $command := list "/usr/bin/ottla" "cluster" "can-stop" "--wait" "--allow-offline" -}}
 {{- $command = concat $command (list (printf "--wait-timeout=%d" $timeout) (printf "--brokers=%s" (join "," $brokers))) -}}
 {{- if not .Values.security.open -}}

@@ -1,0 +1,272 @@
+//! `ottla cluster can-stop`: admits one broker at a time to stop, and only if no partition loses its majority.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::health::{Move, Partition};
+use super::status::{describe, of_metadata, partitions, under_way};
+use super::stop_lock::{self, Holder};
+use crate::cli::client::{Client, ClientError};
+use crate::cli::connect::{Connect, Failure, print_text, seconds};
+use crate::cli::value;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::describe_quorum::{DescribeQuorumRequestPartition, DescribeQuorumRequestTopic};
+use crate::protocol::messages::{DescribeQuorumRequest, MetadataRequest};
+
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+/// Check that a broker can be stopped without taking a partition offline, and reserve the stop for it.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  ottla cluster can-stop 2 --wait && systemctl restart ottla\n\n\
+One broker is admitted at a time. The admission ends when that broker has restarted, or after two minutes.\n\n\
+Exit codes: 0 the broker may stop (or is down already), 1 not now, 3 no broker answered, 4 no such broker.")]
+pub struct Args {
+    /// The broker's id.
+    #[arg(value_name = "BROKER", env = "OTTLA_BROKER_ID", value_parser = value::number(0, i32::MAX))]
+    broker: i32,
+    /// Retry until the broker is admitted.
+    #[arg(short, long)]
+    wait: bool,
+    /// Retry for at most this many seconds. Implies --wait.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    wait_timeout: Option<Duration>,
+    /// Accept that partitions with one or two replicas go offline: they cannot keep a majority.
+    #[arg(long)]
+    allow_offline: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// The outcome of one attempt.
+enum Verdict {
+    Admitted,
+    IsDown,
+    /// Waiting may help.
+    NotNow(String),
+    Never(String),
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    let mut reason = String::from("no broker has answered");
+    let waiting = retry(args, &mut reason);
+    match args.wait_timeout {
+        None => waiting.await,
+        Some(limit) => match tokio::time::timeout_at(Instant::now() + limit, waiting).await {
+            Ok(outcome) => outcome,
+            Err(_) => Err(refusal(args, format!("{reason} (waited {} s)", limit.as_secs_f64()))),
+        },
+    }
+}
+
+fn refusal(args: &Args, problem: String) -> Failure {
+    Failure::Data { what: format!("broker {} cannot stop", args.broker), problem }
+}
+
+/// Keeps the latest reason for waiting in `reason`.
+async fn retry(args: &Args, reason: &mut String) -> Result<(), Failure> {
+    let (mut client, waits) = (None, args.wait || args.wait_timeout.is_some());
+    loop {
+        let why = match Box::pin(connect_and_attempt(&mut client, args)).await {
+            Ok(Verdict::Admitted) => return print_text(&format!("broker {} can stop\n", args.broker)),
+            Ok(Verdict::IsDown) => return print_text(&format!("broker {} is down already\n", args.broker)),
+            Ok(Verdict::NotNow(why)) if waits => why,
+            Ok(Verdict::NotNow(why) | Verdict::Never(why)) => return Err(refusal(args, why)),
+            Err(Failure::Client(error)) if waits && error.is_retriable() => error.to_string(),
+            Err(failure) => return Err(failure),
+        };
+        if why != *reason {
+            eprintln!("ottla: waiting: {why}");
+            *reason = why;
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+/// Keeps the client for the next attempt, unless this one fails.
+async fn connect_and_attempt(kept: &mut Option<Client>, args: &Args) -> Result<Verdict, Failure> {
+    let mut client = match kept.take() {
+        Some(client) => client,
+        None => args.connect.client().await?,
+    };
+    let verdict = match attempt(&mut client, args).await {
+        Err(Failure::Client(error)) if error.is_retriable() => return Ok(Verdict::NotNow(error.to_string())),
+        outcome => outcome?,
+    };
+    *kept = Some(client);
+    Ok(verdict)
+}
+
+async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
+    // First without the lock, so that a broker that has to wait does not hold up one that could stop.
+    if let verdict @ (Verdict::IsDown | Verdict::NotNow(_) | Verdict::Never(_)) = check(client, args).await? {
+        return Ok(verdict);
+    }
+    let lock = match stop_lock::acquire(client, args.broker).await? {
+        Ok(lock) => lock,
+        Err(Holder(Some(broker))) => {
+            return Ok(Verdict::NotNow(format!("broker {broker} was admitted and has not restarted yet")));
+        }
+        Err(Holder(None)) => return Ok(Verdict::NotNow("another broker is being admitted".to_owned())),
+    };
+
+    let verdict = check(client, args).await;
+    if !matches!(verdict, Ok(Verdict::Admitted)) {
+        lock.release(client).await?;
+    }
+    verdict
+}
+
+/// Checks that the controller and every partition keep a majority of in-sync replicas without the broker.
+async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
+    client.metadata(Some(&[]), false).await?;
+    let brokers = describe(client).await?.brokers;
+    let Some(broker) = brokers.iter().find(|it| it.broker_id == args.broker) else {
+        return Err(Failure::NotFound(format!("the cluster has no broker {}", args.broker)));
+    };
+    // A broker without a controller may be the one that is cut off, and wrong about the others.
+    let controller = controller(client).await?;
+    if broker.is_fenced {
+        return Ok(Verdict::IsDown);
+    }
+
+    let listed: BTreeSet<i32> = brokers.iter().filter(|it| !it.is_fenced).map(|it| it.broker_id).collect();
+    let mut quorums = partition_quorums(client).await?;
+    quorums.push(controller);
+    match judge(&quorums, args.broker, &listed, args.allow_offline) {
+        Verdict::Admitted => {}
+        refused => return Ok(refused),
+    }
+
+    // A broker that has just crashed, or could not open an idle partition, is still listed as in sync by the others.
+    let (mut up, mut offline) = (BTreeSet::new(), BTreeSet::new());
+    for id in listed.into_iter().filter(|id| *id != args.broker) {
+        match offline_on(client, id).await {
+            Ok(names) => offline.extend(names.into_iter().map(|name| (name, id))),
+            Err(error) if error.is_retriable() => continue,
+            Err(error) => return Err(error.into()),
+        }
+        up.insert(id);
+    }
+    for Quorum { name, in_sync, .. } in &mut quorums {
+        in_sync.retain(|id| !offline.contains(&(name.clone(), *id)));
+    }
+    Ok(judge(&quorums, args.broker, &up, args.allow_offline))
+}
+
+/// The names of the partitions that a broker itself reports as offline on it.
+async fn offline_on(client: &mut Client, broker: i32) -> Result<Vec<String>, ClientError> {
+    let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
+    let all = client.ask_broker(broker, &request).await?.topics.into_iter().flat_map(of_metadata);
+    Ok(all.filter(|it| it.offline.contains(&broker)).map(|it| name_of(&it)).collect())
+}
+
+fn name_of(partition: &Partition) -> String {
+    format!("partition {}-{}", partition.topic, partition.partition)
+}
+
+/// A set of voters, of which a majority must be in sync.
+#[derive(Clone)]
+struct Quorum {
+    name: String,
+    voters: Vec<i32>,
+    in_sync: Vec<i32>,
+}
+
+fn judge(quorums: &[Quorum], broker: i32, up: &BTreeSet<i32>, allow_offline: bool) -> Verdict {
+    let affected = quorums.iter().filter(|quorum| quorum.voters.contains(&broker));
+    let (small, others): (Vec<_>, Vec<_>) = affected.partition(|quorum| quorum.voters.len() < 3);
+    let list = |all: &[&Quorum]| match all.len() {
+        1 => all[0].name.clone(),
+        count => format!("{} and {} more", all[0].name, count - 1),
+    };
+    if !small.is_empty() && !allow_offline {
+        let names = list(&small);
+        return Verdict::Never(format!(
+            "{names} would go offline, with fewer than three replicas: add replicas, or give --allow-offline"
+        ));
+    }
+
+    let loses_majority = |quorum: &&Quorum| {
+        let stays = |voter: &&i32| **voter != broker && up.contains(voter) && quorum.in_sync.contains(voter);
+        2 * quorum.voters.iter().filter(stays).count() <= quorum.voters.len()
+    };
+    match &others.into_iter().filter(loses_majority).collect::<Vec<_>>()[..] {
+        [] => Verdict::Admitted,
+        at_risk => Verdict::NotNow(format!("{} would lose the majority of in-sync replicas", list(at_risk))),
+    }
+}
+
+async fn controller(client: &mut Client) -> Result<Quorum, ClientError> {
+    let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
+    let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
+    let response = client.ask(&DescribeQuorumRequest { topics }).await?;
+    if response.error_code == ErrorCode::BROKER_NOT_AVAILABLE {
+        return Err(ClientError::NoLeader { topic: "__cluster_metadata".to_owned(), partition: 0 });
+    }
+    ClientError::check("DescribeQuorum", response.error_code, response.error_message.as_deref())?;
+
+    let mut quorum = Quorum { name: "the controller".to_owned(), voters: Vec::new(), in_sync: Vec::new() };
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        ClientError::check("DescribeQuorum", partition.error_code, partition.error_message.as_deref())?;
+        for voter in &partition.current_voters {
+            quorum.voters.push(voter.replica_id);
+            quorum.in_sync.extend((voter.log_end_offset >= partition.high_watermark).then_some(voter.replica_id));
+        }
+    }
+    Ok(quorum)
+}
+
+/// During a reassignment, both the old and the new replicas need a majority.
+async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientError> {
+    let all = partitions(client).await?;
+    let moves = under_way(client).await?;
+    let moves: BTreeMap<_, &Move> = moves.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+
+    let mut quorums = Vec::new();
+    for partition in &all {
+        let name = name_of(partition);
+        // The in-sync replicas of a leaderless partition are not known.
+        let is_in_sync = |it: &&i32| partition.leader >= 0 && !partition.offline.contains(it);
+        let in_sync = partition.in_sync.iter().filter(is_in_sync).copied().collect();
+        let quorum = Quorum { name, voters: partition.replicas.clone(), in_sync };
+        let Some(Move { adding, removing, .. }) = moves.get(&(partition.topic.as_str(), partition.partition)) else {
+            quorums.push(quorum);
+            continue;
+        };
+        // A broker with an emptied disk is in both lists: it stays a voter, and is not in sync.
+        for (without, unless) in [(adding, removing), (removing, adding)] {
+            let voters =
+                quorum.voters.iter().filter(|it| !without.contains(it) || unless.contains(it)).copied().collect();
+            quorums.push(Quorum { voters, ..quorum.clone() });
+        }
+    }
+    Ok(quorums)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn verdict(voters: &[i32], in_sync: &[i32], up: &[i32], allow_offline: bool) -> &'static str {
+        let quorum = Quorum { name: "p".to_owned(), voters: voters.to_vec(), in_sync: in_sync.to_vec() };
+        match judge(&[quorum], 1, &up.iter().copied().collect(), allow_offline) {
+            Verdict::Admitted | Verdict::IsDown => "yes",
+            Verdict::NotNow(_) => "wait",
+            Verdict::Never(_) => "never",
+        }
+    }
+
+    #[test]
+    fn a_majority_must_stay_up_and_in_sync_without_the_broker() {
+        let all = [1, 2, 3, 4, 5];
+        assert_eq!(verdict(&[1, 2, 3], &[2, 3], &all, false), "yes");
+        assert_eq!(verdict(&[1, 2, 3], &[1, 2], &all, true), "wait");
+        assert_eq!(verdict(&[1, 2, 3], &all, &[1, 2], true), "wait");
+        assert_eq!(verdict(&[1, 2, 3, 4], &[1, 2, 3], &all, true), "wait");
+        assert_eq!(verdict(&all, &[1, 2, 3, 4], &all, false), "yes");
+        assert_eq!(verdict(&[2, 3, 4], &[], &all, false), "yes", "the broker has no replica");
+        assert_eq!([false, true].map(|allow| verdict(&[1, 2], &all, &all, allow)), ["never", "yes"]);
+    }
+}

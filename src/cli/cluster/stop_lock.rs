@@ -1,0 +1,131 @@
+//! The cluster-wide lock that lets one broker stop at a time.
+//!
+//! The lock is the membership of a group, so it needs nothing of the brokers that older versions lack. A member's only
+//! protocol names the broker and its start time. The coordinator refuses a member with another protocol atomically,
+//! replicates the membership, and ends it after the session timeout.
+
+use std::time::Duration;
+
+use super::status::describe;
+use crate::cli::client::{Client, ClientError};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::join_group::JoinGroupRequestProtocol;
+use crate::protocol::messages::leave_group::MemberIdentity;
+use crate::protocol::messages::{DescribeGroupsRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest};
+use crate::protocol::value::Text;
+
+const GROUP: &str = "ottla-can-stop";
+/// How long an admission lasts if its broker is not seen to restart. Shorter ones are for brokers whose
+/// `groups.session_timeout_max_ms` is lower.
+const SESSION_TIMEOUTS_MS: [i32; 3] = [120_000, 30_000, 10_000];
+/// Bounds the coordinator's initial rebalance delay, and the time until SyncGroup.
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The broker that holds the lock, if it is known.
+pub(super) struct Holder(pub(super) Option<i32>);
+
+pub(super) struct StopLock {
+    member_id: Text,
+    /// Whether an earlier call had admitted the broker, which may be stopping already.
+    was_held: bool,
+}
+
+/// Takes the lock for a broker, or renews it.
+pub(super) async fn acquire(client: &mut Client, broker: i32) -> Result<Result<StopLock, Holder>, ClientError> {
+    let mine = format!("{broker}@{}", started(client, broker).await?);
+    let coordinator = client.coordinator(GROUP).await?;
+    let request = DescribeGroupsRequest { groups: vec![GROUP.into()], ..Default::default() };
+    let group = client.ask_broker(coordinator, &request).await?.groups.pop().unwrap_or_default();
+    if group.error_code != ErrorCode::GROUP_ID_NOT_FOUND {
+        check("DescribeGroups", group.error_code)?;
+    }
+
+    let mut was_held = false;
+    for member in group.members {
+        let name = member.group_instance_id.unwrap_or_default();
+        was_held |= *name == *mine;
+        let Some((holder, start)) = name.split_once('@').filter(|_| *name != *mine) else { continue };
+        let Ok(holder) = holder.parse() else { continue };
+        let was_removed = describe(client).await?.brokers.iter().all(|it| it.broker_id != holder);
+        if !was_removed && !started(client, holder).await.is_ok_and(|now| now.to_string() != start) {
+            return Ok(Err(Holder(Some(holder))));
+        }
+        // By member id, so that a newer admission is never removed.
+        StopLock { member_id: member.member_id, was_held: false }.release(client).await?;
+    }
+    Ok(join(client, coordinator, mine.into())
+        .await?
+        .map(|member_id| StopLock { member_id, was_held })
+        .ok_or(Holder(None)))
+}
+
+/// Returns the member id, or `None` if another broker was faster.
+async fn join(client: &mut Client, coordinator: i32, name: Text) -> Result<Option<Text>, ClientError> {
+    let mut request = JoinGroupRequest {
+        group_id: GROUP.into(),
+        rebalance_timeout_ms: REBALANCE_TIMEOUT.as_millis().try_into().expect("a few seconds"),
+        group_instance_id: Some(name.clone()),
+        protocol_type: GROUP.into(),
+        protocols: vec![JoinGroupRequestProtocol { name: name.clone(), ..Default::default() }],
+        ..Default::default()
+    };
+    let (timeout, mut joined) = (client.timeout() + REBALANCE_TIMEOUT, Default::default());
+    for session_timeout_ms in SESSION_TIMEOUTS_MS {
+        request.session_timeout_ms = session_timeout_ms;
+        joined = client.broker(coordinator).await?.call(&request, timeout).await?;
+        if joined.error_code != ErrorCode::INVALID_SESSION_TIMEOUT {
+            break;
+        }
+    }
+    if is_lost_race(joined.error_code) {
+        return Ok(None);
+    }
+    check("JoinGroup", joined.error_code)?;
+
+    // The membership is durable once the group has its assignment.
+    let request = SyncGroupRequest {
+        group_id: GROUP.into(),
+        generation_id: joined.generation_id,
+        member_id: joined.member_id.clone(),
+        group_instance_id: Some(name),
+        ..Default::default()
+    };
+    match client.ask_broker(coordinator, &request).await?.error_code {
+        code if is_lost_race(code) => Ok(None),
+        code => check("SyncGroup", code).map(|()| Some(joined.member_id)),
+    }
+}
+
+fn is_lost_race(code: ErrorCode) -> bool {
+    use ErrorCode as E;
+    [
+        E::INCONSISTENT_GROUP_PROTOCOL,
+        E::FENCED_INSTANCE_ID,
+        E::UNKNOWN_MEMBER_ID,
+        E::REBALANCE_IN_PROGRESS,
+        E::ILLEGAL_GENERATION,
+    ]
+    .contains(&code)
+}
+
+impl StopLock {
+    /// Frees the lock, unless an earlier admission still needs it.
+    pub(super) async fn release(self, client: &mut Client) -> Result<(), ClientError> {
+        if self.was_held {
+            return Ok(());
+        }
+        let members = vec![MemberIdentity { member_id: self.member_id, ..Default::default() }];
+        let request = LeaveGroupRequest { group_id: GROUP.into(), members, ..Default::default() };
+        let coordinator = client.coordinator(GROUP).await?;
+        check("LeaveGroup", client.ask_broker(coordinator, &request).await?.error_code)
+    }
+}
+
+fn check(api: &str, code: ErrorCode) -> Result<(), ClientError> {
+    ClientError::check(&format!("{api} of group {GROUP}"), code, None)
+}
+
+/// When a broker's process started; 0 for a version that does not report it.
+async fn started(client: &mut Client, broker: i32) -> Result<i64, ClientError> {
+    Ok(client.report(broker).await?.map_or(0, |report| report.started_ms))
+}
