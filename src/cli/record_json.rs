@@ -113,7 +113,7 @@ pub(super) fn parse(json: &[u8]) -> Result<Given, String> {
     if !json.starts_with(b"{") {
         return Err("a record is an object".to_owned());
     }
-    let fields: Fields = serde_json::from_slice(json).map_err(|error| problem(&error))?;
+    let fields: Fields = serde_json::from_slice(json).map_err(|error| problem_with_field(json, &error))?;
     if let Some(partition) = fields.partition.filter(|partition| *partition < 0) {
         return Err(format!("there is no partition {partition}"));
     }
@@ -125,8 +125,23 @@ pub(super) fn parse(json: &[u8]) -> Result<Given, String> {
         key: either("key", fields.key, fields.key_base64)?.flatten(),
         // A missing value must not become a tombstone, which deletes its key.
         value: either("value", fields.value, fields.value_base64)?.ok_or("`value` is missing (null is a tombstone)")?,
-        headers: fields.headers.unwrap_or_default().into_iter().map(header).collect::<Result<_, _>>()?,
+        headers: fields.headers.unwrap_or_default().into_iter().enumerate().map(in_header).collect::<Result<_, _>>()?,
     })
+}
+
+/// Parses again to find the field of an error. Tracking the path would slow down every record.
+fn problem_with_field(json: &[u8], error: &serde_json::Error) -> String {
+    let tracked = serde_path_to_error::deserialize::<_, Fields>(&mut serde_json::Deserializer::from_slice(json));
+    let (path, why) = (tracked.err().map(|error| error.path().to_string()), problem(error));
+    match path.filter(|path| path != "." && !why.contains(&format!("field `{path}`"))) {
+        Some(path) if path == "timestamp" => format!("`timestamp`: {why} (milliseconds since the Unix epoch)"),
+        Some(path) => format!("`{}`: {why}", super::value::shown(&path.chars().take(100).collect::<String>())),
+        None => why,
+    }
+}
+
+fn in_header((at, fields): (usize, HeaderFields)) -> Result<Header, String> {
+    header(fields).map_err(|why| format!("`headers[{at}]`: {why}"))
 }
 
 fn header(fields: HeaderFields) -> Result<Header, String> {
@@ -152,6 +167,20 @@ fn decode(name: &str, base64: &str) -> Result<Bytes, String> {
     STANDARD.decode(base64).map(Bytes::from).map_err(|error| wrong(error).trim_end_matches('.').to_owned())
 }
 
+/// serde's words, and what they mean to the author of the JSON.
+const JSON_TERMS: [(&str, &str); 9] = [
+    ("invalid type: map", "invalid type: object"),
+    ("invalid type: sequence", "invalid type: array"),
+    ("expected a sequence", "expected an array"),
+    ("expected i64", "expected an integer of at most 64 bits"),
+    ("expected i32", "expected an integer of at most 32 bits"),
+    ("key must be a string", "a field name must be in double quotes"),
+    ("unexpected end of hex escape", UNPAIRED_SURROGATE),
+    ("lone leading surrogate in hex escape", UNPAIRED_SURROGATE),
+    ("invalid unicode code point", "the text is not valid UTF-8"),
+];
+const UNPAIRED_SURROGATE: &str = "a \\u escape is an unpaired surrogate, which is not valid Unicode";
+
 /// The parser's message without its place, which counts from the value and not from the beginning of the input.
 pub(super) fn problem(error: &serde_json::Error) -> String {
     /// The message may quote a value of any length.
@@ -159,5 +188,5 @@ pub(super) fn problem(error: &serde_json::Error) -> String {
     let message = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());
     let message: String = message.strip_suffix(&place).unwrap_or(&message).chars().take(CHARACTERS_MAX).collect();
-    super::value::shown(&message)
+    super::value::shown(&JSON_TERMS.iter().fold(message, |message, (serde, json)| message.replace(serde, json)))
 }

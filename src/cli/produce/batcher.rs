@@ -12,10 +12,13 @@ const REQUEST_BYTES: usize = 8 << 20;
 /// The most that the framing of a record takes, and that of a header.
 const RECORD_FRAMING: usize = 36;
 const HEADER_FRAMING: usize = 10;
+const CODEC_FRAMING: usize = 64;
 
 pub(in crate::cli) struct Batcher {
     pub(in crate::cli) sender: Sender,
     batch_bytes: usize,
+    /// The largest batch that the topic accepts.
+    limit_bytes: usize,
     batches: BTreeMap<i32, (Compression, Batch)>,
     waiting_bytes: usize,
 }
@@ -23,13 +26,21 @@ pub(in crate::cli) struct Batcher {
 impl Batcher {
     /// A batch is full with `batch_bytes`. It has at most twice as many, unless one record alone has more.
     pub(in crate::cli) fn new(sender: Sender, batch_bytes: usize) -> Self {
-        Self { sender, batch_bytes, batches: BTreeMap::new(), waiting_bytes: 0 }
+        Self { sender, batch_bytes, limit_bytes: usize::MAX, batches: BTreeMap::new(), waiting_bytes: 0 }
+    }
+
+    /// Keeps batches of several records within a topic's limit. A single record is sent anyway: it may compress.
+    pub(super) fn limited_to(self, limit_bytes: usize) -> Self {
+        Self { limit_bytes, ..self }
     }
 
     /// Whether the record may join its partition's batch. If not, the caller flushes first.
     pub(in crate::cli) fn fits(&self, partition: i32, compression: Compression, record: &Record) -> bool {
         self.batches.get(&partition).is_none_or(|(codec, batch)| {
-            *codec == compression && batch.size_bytes() + record_bytes(record) <= 2 * self.batch_bytes
+            let bytes = batch.size_bytes() + record_bytes(record);
+            // Data that does not compress grows a little, whether this client compresses it or the broker does.
+            let worst_case = bytes + bytes / 32 + CODEC_FRAMING;
+            *codec == compression && bytes <= 2 * self.batch_bytes && worst_case <= self.limit_bytes
         })
     }
 

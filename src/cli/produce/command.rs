@@ -15,6 +15,7 @@ use super::sender::Sender;
 use super::shape::Shape;
 use super::text::Text;
 use super::times::Times;
+use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_table, seconds, setting};
 use crate::cli::escape::unescape;
 use crate::cli::exit::Exit;
@@ -25,6 +26,7 @@ use crate::cli::stop::Stop;
 use crate::cli::value;
 use crate::config::lenient;
 use crate::protocol::compression::Compression;
+use crate::protocol::error_code::ErrorCode;
 use crate::protocol::record::{Header, Record};
 
 /// After this long without input, the records read so far are sent.
@@ -84,7 +86,7 @@ pub struct Args {
     /// The broker aborts the transaction so many seconds after its first record.
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds, requires = "transactional_id")]
     transaction_timeout: Duration,
-    /// How many bytes of records, before compression, make a batch.
+    /// How many bytes of records, before compression, make a batch; fewer if the topic's max.message.bytes is lower.
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = value::number(1, 64_u32 << 20))]
     batch_bytes: u32,
     /// How the result is printed.
@@ -118,6 +120,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     let times = if has_times { Times::of(&mut client, &args.topic).await } else { Times::default() };
     let partitioner = Partitioner::new(&topic, args.partition)?;
     highest.map_or(Ok(()), |partition| partitioner.check(&args.topic, partition))?;
+    let limit_bytes = batch_limit(&mut client, &args.topic).await;
     let mut sender = Sender::new(client, topic, args.acks);
     if let Some(id) = &args.transactional_id {
         sender.become_transactional(id, args.transaction_timeout, true).await?;
@@ -134,7 +137,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         headers: args.header.iter().map(header).collect(),
         times,
         partitioner,
-        batcher: Batcher::new(sender, args.batch_bytes as usize),
+        batcher: Batcher::new(sender, args.batch_bytes as usize).limited_to(limit_bytes),
         progress: input.progress("producing"),
     };
     if args.transactional_id.is_some() {
@@ -145,6 +148,13 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     load.progress.erase();
     let report = report(args, &load.batcher.sender);
     result.and(report)
+}
+
+/// Returns the largest batch that the topic accepts. A client may be allowed to write without seeing the configs.
+async fn batch_limit(client: &mut Client, topic: &str) -> usize {
+    let configs = client.topic_configs(None, topic).await.unwrap_or_default();
+    let limits = configs.iter().filter(|config| ["max.message.bytes", "segment.bytes"].contains(&&*config.name));
+    limits.filter_map(|config| config.value.as_deref()?.parse().ok()).min().unwrap_or(usize::MAX)
 }
 
 /// Splits lines as `--key-separator` asks, and counts those that have a key.
@@ -315,7 +325,14 @@ impl Load<'_> {
             return Ok(());
         }
         self.partitioner.turn();
-        Ok(self.batcher.flush().await?)
+        self.batcher.flush().await.map_err(|mut error| {
+            if let ClientError::Refused { code: ErrorCode::MESSAGE_TOO_LARGE, message, .. } = &mut error {
+                message
+                    .get_or_insert_default()
+                    .push_str(" Raise the topic's max.message.bytes, or try --compression or a lower --batch-bytes.");
+            }
+            error.into()
+        })
     }
 }
 

@@ -31,14 +31,16 @@ impl<'de> Visitor<'de> for Field<'_> {
     }
 
     fn visit_map<M: MapAccess<'de>>(self, mut object: M) -> Result<Value, M::Error> {
+        let in_field = |error: M::Error| M::Error::custom(format!("the key `{}`: {error}", self.0));
         let mut found = None;
         while let Some(name) = object.next_key::<String>()? {
             if name != self.0 {
                 object.next_value::<IgnoredAny>()?;
-            } else if found.replace(object.next_value()?).is_some() {
+            } else if found.replace(object.next_value().map_err(in_field)?).is_some() {
                 return Err(M::Error::custom(format!("the field `{name}` of --key-field is there twice")));
             }
         }
-        found.ok_or_else(|| M::Error::custom(format!("the field `{}` of --key-field is missing", self.0)))
+        let hint = if self.0.contains('.') { ": it must be a top-level field, not a nested one" } else { "" };
+        found.ok_or_else(|| M::Error::custom(format!("the field `{}` of --key-field is missing{hint}", self.0)))
     }
 }

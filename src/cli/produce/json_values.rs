@@ -98,8 +98,15 @@ impl<R: Read> JsonValues<R> {
             if last_line == line { String::new() } else { format!(", in the value that begins in line {line}") };
         // The wrong byte is the last one that was copied, and may be the first of a character.
         let mut wrong = copy.split_off(copy.len().saturating_sub(1));
+        let follows_comma = copy.iter().rfind(|byte| !is_space(**byte)) == Some(&b',');
+        // The parser misses this cause when it only skips a value.
+        let why = if follows_comma && matches!(wrong[..], [b'}' | b']']) {
+            "trailing comma".to_owned()
+        } else {
+            problem(&error)
+        };
         wrong.extend(self.text.fill().unwrap_or_default().iter().take(3));
-        Err(format!("line {last_line}, column {column}: {}{begun}{}", problem(&error), lookalike(&wrong)))
+        Err(format!("line {last_line}, column {column}: {why}{begun}{}", lookalike(&wrong)))
     }
 
     /// Reads a number, `true`, `false` or `null`.
