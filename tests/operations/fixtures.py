@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, NewTopic
 from harness.brokers import ottla_binary
 from harness.cluster import Cluster
 from harness.routes import Routes
@@ -99,8 +99,13 @@ def expect_success(result: subprocess.CompletedProcess[str]) -> str:
 
 def create_topic(cluster: Cluster, topic: str, partitions: int = 1, **configs: str) -> None:
     """Create a topic with up to three replicas. In config names, _ stands for a dot."""
-    with Routes(cluster.bootstrap, DEADLINE_SECONDS) as routes:
-        routes.create_topic(topic, partitions, min(3, len(cluster.ids)), **configs)
+    # Assigned here, because the controller avoids a broker that has missed a heartbeat on a busy machine.
+    ring, count = cluster.ids * 2, len(cluster.ids)
+    assignment = [ring[partition % count :][: min(3, count)] for partition in range(partitions)]
+    config = {key.replace("_", "."): value for key, value in configs.items()}
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+    created = admin.create_topics([NewTopic(topic, partitions, replica_assignment=assignment, config=config)])
+    created[topic].result(DEADLINE_SECONDS)
     cluster.wait_led(topic, partitions)
 
 
