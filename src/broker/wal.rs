@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::error::BrokerError;
 use super::identity::{self, DataDir, IdentityError};
+use super::tasks::stopped;
 use crate::flaws::Flaws;
 use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
@@ -76,7 +77,7 @@ pub(super) fn is_full(error: &IdentityError) -> bool {
 
 /// Has its own timer, because the bound on erasure must hold while housekeeping is slow.
 pub(super) async fn keep_tidy(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
-    while tokio::time::timeout(Duration::from_secs(1), stop.wait_for(|is_stopping| *is_stopping)).await.is_err() {
+    while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop)).await.is_err() {
         flusher.tidy_wal();
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use crate::config::Config;
 use crate::controller::ControllerHandle;
@@ -16,6 +16,8 @@ use crate::machine::controller::names::is_internal;
 const NEW_FOR: Duration = Duration::from_secs(60);
 /// The longest that a request waits for the seeds. They usually join within a second.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// Requests poll, because a watch channel would wake them in a random order, which the simulation cannot repeat.
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Whether the cluster has had as many brokers as the default replication factor needs.
 pub struct Formation {
@@ -23,14 +25,14 @@ pub struct Formation {
     expected: usize,
     new_until: Option<Instant>,
     /// Stays set when brokers are removed later.
-    is_formed: watch::Sender<bool>,
+    is_formed: AtomicBool,
 }
 
 impl Formation {
     pub(crate) fn new(config: &Config, is_new: bool) -> Arc<Self> {
         let seeds: BTreeSet<String> = config.cluster.seeds.iter().map(ToString::to_string).collect();
         let new_until = is_new.then(|| Instant::now() + NEW_FOR);
-        Arc::new(Self { expected: seeds.len().min(3), new_until, is_formed: watch::Sender::new(false) })
+        Arc::new(Self { expected: seeds.len().min(3), new_until, is_formed: AtomicBool::new(false) })
     }
 
     /// Ends when enough brokers have joined.
@@ -41,7 +43,7 @@ impl Formation {
                 return;
             }
         }
-        self.is_formed.send_replace(true);
+        self.is_formed.store(true, Ordering::Relaxed);
     }
 
     /// A cluster that has had topics for a while may really be smaller than its list of seeds.
@@ -53,13 +55,15 @@ impl Formation {
 
     /// Waits a while for the seeds. The error says why no default replication factor can be chosen yet.
     pub(crate) async fn wait(&self, controller: &ControllerHandle, deadline: Option<Instant>) -> Result<(), String> {
-        if *self.is_formed.borrow() || !controller.read(|it| self.is_forming(it)) {
-            return Ok(());
-        }
         let latest = Instant::now() + WAIT_MAX;
-        let mut formed = self.is_formed.subscribe();
-        if timeout_at(deadline.map_or(latest, |it| it.min(latest)), formed.wait_for(|it| *it)).await.is_ok() {
-            return Ok(());
+        loop {
+            if self.is_formed.load(Ordering::Relaxed) || !controller.read(|it| self.is_forming(it)) {
+                return Ok(());
+            }
+            if Instant::now() >= deadline.map_or(latest, |it| it.min(latest)) {
+                break;
+            }
+            sleep(POLL_EVERY).await;
         }
         Err(format!(
             "Only {} of {} seed brokers (cluster.seeds) have joined, so the topic would get too few \

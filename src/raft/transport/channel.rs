@@ -11,7 +11,7 @@ use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 use tonic::body::Body;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -45,8 +45,21 @@ pub(super) struct Destination {
     pub(super) logged: Mutex<Option<Instant>>,
 }
 
-/// The outcome of an attempt to connect; `None` while it is under way.
-type Attempt = Option<Result<Sender, Failed>>;
+/// The outcome of an attempt to connect. Unlike a watch channel it wakes callers in order, as the simulation needs.
+type Attempt = Arc<SetOnce<Result<Sender, Failed>>>;
+
+fn failed_attempt(failed: Failed) -> Attempt {
+    Arc::new(SetOnce::new_with(Some(Err(failed))))
+}
+
+/// Fails an attempt whose task is dropped before its end.
+struct Connecting(Attempt);
+
+impl Drop for Connecting {
+    fn drop(&mut self) {
+        drop(self.0.set(Err(Status::unavailable("this broker is stopping").into())));
+    }
+}
 
 #[derive(Clone)]
 struct Failed {
@@ -69,7 +82,7 @@ struct Inner {
     stream_window_bytes: u32,
     /// Where the connection's tasks run, if not on the caller's runtime.
     runtime: Option<Handle>,
-    attempt: Mutex<Option<watch::Receiver<Attempt>>>,
+    attempt: Mutex<Option<Attempt>>,
 }
 
 impl Channel {
@@ -82,37 +95,40 @@ impl Channel {
     pub(super) fn reject(&self, found: BrokerId) {
         if !self.0.destination.flaws.has(Flaw::PeerNotVerified) {
             let failed = self.0.destination.wrong_broker(found);
-            *self.0.attempt.lock() = Some(watch::channel(Some(Err(failed))).1);
+            *self.0.attempt.lock() = Some(failed_attempt(failed));
         }
     }
 
     /// Drops a connection that Hello could not verify: it may lead to an older broker of another cluster.
     pub(super) fn reject_if_unverified(&self, refusal: &Status) {
         let mut attempt = self.0.attempt.lock();
-        if attempt.as_ref().is_some_and(|it| matches!(&*it.borrow(), Some(Ok(sender)) if !sender.is_verified)) {
-            *attempt = Some(watch::channel(Some(Err(backing_off(refusal.clone())))).1);
+        if attempt.as_ref().is_some_and(|it| matches!(it.get(), Some(Ok(sender)) if !sender.is_verified)) {
+            *attempt = Some(failed_attempt(backing_off(refusal.clone())));
         }
     }
 
     /// Returns the present attempt, or starts one. It has its own task, since callers may time out before it ends.
-    fn attempt(&self) -> watch::Receiver<Attempt> {
-        let is_current = |attempt: &&watch::Receiver<Attempt>| match &*attempt.borrow() {
-            None => attempt.has_changed().is_ok(),
+    fn attempt(&self) -> Attempt {
+        let is_current = |attempt: &&Attempt| match attempt.get() {
+            None => true,
             Some(Ok(sender)) => !sender.inner.is_closed(),
             Some(Err(failed)) => Instant::now() < failed.retry_at,
         };
-        let (report, attempt) = {
+        let attempt = {
             let mut slot = self.0.attempt.lock();
             if let Some(current) = slot.as_ref().filter(is_current) {
-                return current.clone();
+                return Arc::clone(current);
             }
-            let (report, attempt) = watch::channel(None);
-            (report, slot.insert(attempt).clone())
+            Arc::clone(slot.insert(Attempt::default()))
         };
 
         let (destination, window) = (Arc::clone(&self.0.destination), self.0.stream_window_bytes);
         let runtime = self.0.runtime.clone().unwrap_or_else(Handle::current);
-        runtime.spawn(async move { drop(report.send(Some(destination.connect(window).await))) });
+        let connecting = Connecting(Arc::clone(&attempt));
+        runtime.spawn(async move {
+            let Connecting(attempt) = &connecting;
+            drop(attempt.set(destination.connect(window).await));
+        });
         attempt
     }
 }
@@ -204,9 +220,9 @@ impl tower::Service<Request<Body>> for Channel {
     }
 
     fn call(&mut self, request: Request<Body>) -> Call {
-        let mut attempt = self.attempt();
+        let attempt = self.attempt();
         Box::pin(async move {
-            let outcome = attempt.wait_for(Option::is_some).await?.clone().expect("the attempt has ended");
+            let outcome = attempt.wait().await.clone();
             outcome.map_err(|failed| failed.status)?.call(request).await
         })
     }
