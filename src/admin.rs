@@ -51,8 +51,8 @@ pub trait Health: Send + Sync + 'static {
     ///
     /// # Errors
     /// What is still behind.
-    fn caught_up(&self) -> Result<(), String> {
-        self.ready()
+    fn caught_up(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.ready() })
     }
 
     /// Updates the metrics that are counted only when `/metrics` is read.
@@ -142,7 +142,7 @@ async fn show_ready(State(admin): State<Admin>) -> Response {
 }
 
 async fn show_caught_up(State(admin): State<Admin>) -> Response {
-    probe(admin.health.caught_up())
+    probe(admin.health.caught_up().await)
 }
 
 async fn show_console(State(admin): State<Admin>, mut request: Request) -> Response {

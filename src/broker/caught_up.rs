@@ -1,34 +1,44 @@
 //! Decides whether this broker has caught up once since its start, so that the next one may be restarted.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::partitions::Partitions;
+use super::remote_offsets::RemoteOffsets;
 use crate::controller::ControllerHandle;
-use crate::ids::PartitionId;
+use crate::ids::{Offset, PartitionId};
 use crate::machine::controller::Scope;
 use crate::raft::Node;
 use crate::replica::ReplicaSet;
-use crate::sync::Mutex;
 
 /// After this long, leaderless and offline partitions no longer count. They cannot catch up, and one of them must not
 /// take all brokers out of a load balancer.
 const UNAVAILABLE_COUNTS_FOR: Duration = Duration::from_secs(60);
+/// How long an older leader, which reports no offsets, may still list a restarted replica as in sync.
+const IN_SYNC_IS_STALE_FOR: Duration = Duration::from_secs(3);
 
 pub(super) struct CaughtUp {
     node: Arc<Node>,
     controller: Arc<ControllerHandle>,
     replicas: Arc<ReplicaSet>,
     started: Instant,
-    /// The groups that were not seen in sync yet. Under load, all may never be in sync at the same moment.
-    pending: Mutex<Arc<[PartitionId]>>,
+    /// The groups that were not seen in sync yet, each with the first high watermark that its leader has reported.
+    /// Under load, all may never be in sync at the same moment.
+    pending: Mutex<BTreeMap<PartitionId, Option<Offset>>>,
 }
 
 impl CaughtUp {
     pub(super) fn new(partitions: &Partitions) -> Self {
-        let pending = partitions.wanted(&Scope::all()).into_keys().chain([PartitionId::CONTROLLER]).collect();
+        let pending = partitions
+            .wanted(&Scope::all())
+            .into_keys()
+            .chain([PartitionId::CONTROLLER])
+            .map(|id| (id, None))
+            .collect();
         Self {
             node: Arc::clone(&partitions.node),
             controller: Arc::clone(&partitions.controller),
@@ -39,23 +49,32 @@ impl CaughtUp {
     }
 
     /// The error says what is still behind.
-    pub(super) fn check(&self) -> Result<(), String> {
-        let before = Arc::clone(&self.pending.lock());
-        let left: Arc<[PartitionId]> = before.iter().copied().filter(|id| !self.is_in_sync(*id)).collect();
-        {
-            let mut pending = self.pending.lock();
-            // A concurrent check may have got further.
-            if left.len() < pending.len() {
-                *pending = Arc::clone(&left);
-            }
-        }
-        let Some(first) = left.first() else { return Ok(()) };
+    pub(super) async fn check(&self) -> Result<(), String> {
+        let mut left = self.pending.lock().await;
+        // The in-sync replicas that a leader announces may date from before a quick restart.
+        let mut leaders = RemoteOffsets::default();
+        leaders.track(&left.iter().filter(|(_, target)| target.is_none()).map(|(id, _)| *id).collect());
+        leaders.refresh(&self.node, &self.controller).await;
+        left.retain(|id, target| {
+            *target = target.or_else(|| Some(leaders.get(*id)?.end));
+            !(self.is_in_sync(*id) && self.has_reached(*id, *target))
+        });
+
+        let Some(first) = left.keys().next() else { return Ok(()) };
         let name = self.controller.topic_name(first.topic).map(|topic| format!("{topic}-{}", first.partition.0));
         Err(format!(
             "replicas not in sync yet: {}, including {}",
             left.len(),
             name.as_deref().unwrap_or("the cluster metadata")
         ))
+    }
+
+    fn has_reached(&self, id: PartitionId, target: Option<Offset>) -> bool {
+        let Some(replica) = self.replicas.get(id).filter(|replica| replica.term().is_none()) else { return true };
+        match target {
+            Some(target) => replica.log().state().log_end_offset >= target,
+            None => self.started.elapsed() > IN_SYNC_IS_STALE_FOR,
+        }
     }
 
     fn is_in_sync(&self, id: PartitionId) -> bool {

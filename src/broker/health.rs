@@ -56,9 +56,11 @@ impl Health for Probe {
         if *self.stopping.borrow() { Err("the broker is stopping".to_owned()) } else { Ok(()) }
     }
 
-    fn caught_up(&self) -> Result<(), String> {
-        self.ready()?;
-        self.caught_up.check()
+    fn caught_up(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.ready()?;
+            self.caught_up.check().await
+        })
     }
 
     fn admits(&self, authorization: Option<&str>) -> bool {

@@ -1,4 +1,4 @@
-//! The offsets of partitions that consumer groups here read, and that have no in-sync replica on this broker.
+//! The offsets of partitions on other brokers, for consumer lag and for `/caught-up`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

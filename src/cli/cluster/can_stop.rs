@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::health::{Move, Partition};
 use super::status::{describe, of_metadata, partitions, under_way};
@@ -16,6 +16,8 @@ use crate::protocol::messages::describe_quorum::{DescribeQuorumRequestPartition,
 use crate::protocol::messages::{DescribeQuorumRequest, MetadataRequest};
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// How long leaders may take to notice that the previous broker has missed records during a quick restart.
+const IN_SYNC_IS_STALE_FOR: Duration = Duration::from_secs(2);
 
 /// Check that a broker can be stopped without taking a partition offline, and reserve the stop for it.
 #[derive(Debug, clap::Args)]
@@ -103,6 +105,7 @@ async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     if let verdict @ (Verdict::IsDown | Verdict::NotNow(_) | Verdict::Never(_)) = check(client, args).await? {
         return Ok(verdict);
     }
+    let settled = Instant::now() + IN_SYNC_IS_STALE_FOR;
     let lock = match stop_lock::acquire(client, args.broker).await? {
         Ok(lock) => lock,
         Err(Holder(Some(broker))) => {
@@ -111,6 +114,7 @@ async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
         Err(Holder(None)) => return Ok(Verdict::NotNow("another broker is being admitted".to_owned())),
     };
 
+    sleep_until(settled).await;
     let verdict = check(client, args).await;
     if !matches!(verdict, Ok(Verdict::Admitted)) {
         lock.release(client).await?;

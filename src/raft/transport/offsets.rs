@@ -1,4 +1,4 @@
-//! Asks other brokers for the readable offsets of partitions, for consumer lag. No partition wakes for it.
+//! Asks other brokers for the readable offsets of partitions. No partition wakes for it.
 
 use std::ops::Range;
 use std::time::Duration;
