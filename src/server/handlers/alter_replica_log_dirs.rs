@@ -40,7 +40,8 @@ pub async fn handle(call: &Call, request: AlterReplicaLogDirsRequest) -> AlterRe
 }
 
 fn replica_error(context: &Context, topic: &str, index: i32) -> ErrorCode {
-    match context.controller.partition(topic, index).and_then(|id| context.replicas.held(id)) {
+    let Some(id) = context.controller.partition(topic, index) else { return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION };
+    match context.replicas.held(id) {
         Some(HostedPartition::Online(_)) => ErrorCode::NONE,
         Some(HostedPartition::Offline(_)) => ErrorCode::KAFKA_STORAGE_ERROR,
         // `kafka-reassign-partitions` retries until the reassignment has created the replica.

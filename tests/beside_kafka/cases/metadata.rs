@@ -2,11 +2,13 @@
 
 use ottla::ids::TopicId;
 use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use ottla::protocol::messages::describe_log_dirs::DescribableLogDirTopic;
 use ottla::protocol::messages::describe_topic_partitions::{Cursor, TopicRequest};
 use ottla::protocol::messages::metadata::MetadataRequestTopic;
 use ottla::protocol::messages::{
-    DescribeClusterRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest, MetadataRequest,
+    AlterReplicaLogDirsRequest, DescribeClusterRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest,
+    MetadataRequest,
 };
 
 use super::kit::{NO_TOPIC, create, versions};
@@ -141,6 +143,20 @@ fn log_dirs(run: &mut Run) {
         topics: Some(vec![asked("meta-b", &[1, 7]), asked("meta-none", &[0])]),
     });
     run.step("none", |_| DescribeLogDirsRequest { topics: Some(Vec::new()) });
+
+    // The two brokers' directories have different paths, which the recording does not show.
+    let own = run.ask(&DescribeLogDirsRequest { topics: None }).results.remove(0).log_dir;
+    run.case("AlterReplicaLogDirs");
+    run.step("its own directory", |_| move_to(&own, "meta-b", 1));
+    run.step("another directory", |_| move_to("/elsewhere", "meta-b", 1));
+    run.step("a partition that is not there", |_| move_to(&own, "meta-b", 7));
+    run.step("a topic that is not there", |_| move_to(&own, "meta-none", 0));
+    run.step("none", |_| AlterReplicaLogDirsRequest::default());
+}
+
+pub(super) fn move_to(path: &str, topic: &str, partition: i32) -> AlterReplicaLogDirsRequest {
+    let topics = vec![AlterReplicaLogDirTopic { name: topic.into(), partitions: vec![partition] }];
+    AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] }
 }
 
 pub(super) fn described(names: &[&str], limit: i32, cursor: Option<(&str, i32)>) -> DescribeTopicPartitionsRequest {

@@ -10,6 +10,7 @@ use ottla::protocol::messages::*;
 use super::rights::*;
 use super::{quotas, users};
 use crate::cases::kit::TIMEOUT_MS;
+use crate::cases::metadata::move_to;
 use crate::cases::moves::{partition, reassign};
 use crate::run::Run;
 use crate::site::Site;
@@ -55,6 +56,7 @@ fn altered(run: &mut Run, rights: &str) {
     let topic_partitions = Some(vec![elect_leaders::TopicPartitions { topic: THEIRS.into(), partitions: vec![0] }]);
     each(run, rights, &ElectLeadersRequest { topic_partitions, ..Default::default() });
     each(run, rights, &reassign(THEIRS, vec![partition(0, Some(&[1]))]));
+    each(run, rights, &move_to("/elsewhere", THEIRS, 0));
     let same = FeatureUpdateKey { feature: "group.version".into(), max_version_level: 1, ..Default::default() };
     each(run, rights, &UpdateFeaturesRequest { feature_updates: vec![same], ..Default::default() });
     each(run, rights, &UnregisterBrokerRequest { broker_id: 77 });
