@@ -90,6 +90,17 @@ fn as_typed(command: clap::Command) -> clap::Command {
     command.mut_subcommands(as_typed)
 }
 
+/// clap quotes what it refuses as it is, and a script may pass on a name that a client has chosen.
+fn with_escaped_values(mut error: clap::Error) -> clap::Error {
+    use clap::error::{ContextKind, ContextValue};
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(text)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(shown::shown(text)));
+        }
+    }
+    error
+}
+
 /// Runs the command that the arguments name. The first argument is the program's own name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
@@ -98,16 +109,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             // To clap, help and version are errors on stdout. A closed pipe is no reason to fail.
-            if arguments.iter().any(|argument| argument.to_string_lossy().contains(char::is_control)) {
-                // clap quotes a refused value as it is.
-                let mut text = error.render().to_string();
-                for argument in arguments.iter().map(|argument| argument.to_string_lossy()) {
-                    text = text.replace(&*argument, &value::shown(&argument));
-                }
-                eprint!("{}", shown::shown_lines(&text));
-            } else {
-                let _ = error.print();
-            }
+            let error = with_escaped_values(error);
+            let _ = error.print();
             if !error.use_stderr() {
                 return Exit::Done.into();
             }
