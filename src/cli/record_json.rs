@@ -134,14 +134,14 @@ fn problem_with_field(json: &[u8], error: &serde_json::Error) -> String {
     let tracked = serde_path_to_error::deserialize::<_, Fields>(&mut serde_json::Deserializer::from_slice(json));
     let (path, why) = (tracked.err().map(|error| error.path().to_string()), problem(error));
     match path.filter(|path| path != "." && !why.contains(&format!("field `{path}`"))) {
-        Some(path) if path == "timestamp" => format!("`timestamp`: {why} (milliseconds since the Unix epoch)"),
-        Some(path) => format!("`{}`: {why}", super::value::shown(&path.chars().take(100).collect::<String>())),
+        Some(path) if path == "timestamp" => format!("{why} (milliseconds since the Unix epoch), in `timestamp`"),
+        Some(path) => format!("{why}, in `{}`", super::value::shown(&path.chars().take(100).collect::<String>())),
         None => why,
     }
 }
 
 fn in_header((at, fields): (usize, HeaderFields)) -> Result<Header, String> {
-    header(fields).map_err(|why| format!("`headers[{at}]`: {why}"))
+    header(fields).map_err(|why| format!("{why}, in `headers[{at}]`"))
 }
 
 fn header(fields: HeaderFields) -> Result<Header, String> {
