@@ -88,7 +88,7 @@ def certificates_and_secrets(machine: Machine) -> None:
     machine.doctor(node).names("only root's group can read a key", "security-files", "problem", str(key), "chown nobody")
     key.write_text((certs / "ca.key").read_text())
     machine.doctor(node).names("the key of another certificate", "security-files", "problem", "no usable key", "file")
-    machine.doctor(machine.node({"admin.token": "env:NOT_SET"})).has("security-files", "skipped", "NOT_SET")
+    machine.doctor(machine.node({"admin.token": "env:NOT_SET"})).has("security-files", "skipped", "admin.token")
 
 
 TESTS = (values_that_hurt, mistakes, open_ports, closed_broker, certificates_and_secrets)
