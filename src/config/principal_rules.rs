@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(name(rules, "CN=Ann,O=Shop").unwrap(), "ann/shop");
         assert_eq!(name(rules, "OU=x,CN=Ann,O=Shop"), None);
         assert_eq!(name(&format!("{rules},DEFAULT"), "O=Shop").unwrap(), "O=Shop");
-        assert_eq!(name(r"RULE:CN=(?!admin)(?<user>[\w-.]+)/${user}$10$2/", "CN=a-b").unwrap(), "a-ba-b0$2");
+        assert_eq!(name(r"RULE:CN=(?!admin)(?<user>[\w-.]+)/${user}$10$2/", "CN=x-1").unwrap(), "x-1x-10$2");
         assert_eq!(name("RULE:CN=(?P<user>.*)/$user-${user}/", "CN=a").unwrap(), "a-a");
         for wrong in [
             "RULE:(a)/${b}/",
