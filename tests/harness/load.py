@@ -144,7 +144,8 @@ class Load:
         def delivered(error: KafkaError | None, message: Message) -> None:
             if error:
                 self.ledger.refused.append(error.str())
-            else:
+            # librdkafka knows no offset if only the acknowledgement of a later batch shows that this one was stored.
+            elif message.offset() is not None:
                 log[sequence] = message.offset()
                 self.ledger.acked += 1
                 with self.lock:
