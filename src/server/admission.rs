@@ -1,6 +1,6 @@
-//! From an accepted connection to one whose client is known: its address's quota, TLS, then SASL.
+//! Admits a new connection: applies the connection rate quota of its IP address, then runs the TLS handshake and SASL authentication.
 //!
-//! Until then a client has [`SIGN_IN_TIME_MAX`], and small frames that take nothing of the memory for requests.
+//! A client must authenticate within [`SIGN_IN_TIME_MAX`]. Until then it may only send small frames, which do not count against the request memory budget.
 
 use std::io;
 use std::net::IpAddr;
@@ -27,24 +27,23 @@ use crate::protocol::frame::{FrameError, SIZE_BYTES, decode_request};
 use crate::protocol::header::{HeaderError, RequestHeader};
 use crate::security::audit::Event;
 
-/// With its copies and the buffers of TLS, such a frame stays within 512 KiB.
+/// The maximum frame size before authentication. A frame of this size, its copies and the TLS buffers fit in 512 KiB.
 const FRAME_BYTES_MAX: usize = 96 << 10;
-/// Requests before a login. A client needs five at most.
+/// The maximum number of requests before authentication. A client needs at most five.
 const REQUESTS_MAX: usize = 16;
-/// How long a connection waits for its address's quota. Kafka's time.
+/// The maximum time that the connection rate quota delays a connection. Kafka uses the same value.
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
-/// How long a refused client may take to close first: kafka-python drops an answer that it reads together with the end.
+/// How long to wait for a rejected client to close the connection first. kafka-python discards a response if it reads the response and EOF together.
 const REFUSAL_LINGER: Duration = Duration::from_millis(100);
 
-/// A connection whose requests are served.
+/// A connection that has passed admission and is ready to serve requests.
 pub(super) struct Admitted {
     pub(super) connection: Connection,
     pub(super) session: Arc<Session>,
     pub(super) sign_in: SignIn,
 }
 
-/// A connection that has not signed in. Those of a listener get half of the broker's connections, so that they do not
-/// lock out the clients of other listeners.
+/// Counts a connection as unauthenticated until dropped. A listener's unauthenticated connections are limited to half of the broker's connection limit, so that they cannot lock out the clients of other listeners.
 struct Stranger<'a>(&'a OpenListener);
 
 impl<'a> Stranger<'a> {
@@ -60,43 +59,46 @@ impl Drop for Stranger<'_> {
     }
 }
 
-/// Returns `None` if the client has gone, or has been told why it is refused.
+/// Throttles and authenticates a new connection. Returns `None` if the client disconnected or was sent an authentication error.
 pub(super) async fn admit(
     context: &Arc<Context>,
     listener: Arc<OpenListener>,
     connection: Connection,
 ) -> Result<Option<Admitted>, ConnectionError> {
     pace(context, connection.peer.ip().to_canonical()).await?;
+
     let session = Session::new(listener, context.security.anonymous());
     let anonymous = Admitted { connection, session, sign_in: SignIn::default() };
     if anonymous.session.listener.config.protocol == Protocol::Plaintext {
         return Ok(Some(anonymous));
     }
+
     let listener = Arc::clone(&anonymous.session.listener);
     let Some(_stranger) = Stranger::count(&listener, context.limits.connections) else {
         context.metrics.connections_refused.inc();
         return Err(ConnectionError::Refused(
-            "too many connections at this listener have not signed in yet".to_owned(),
+            "too many unauthenticated connections on this listener".to_owned(),
         ));
     };
-    // Boxed, so that a connection does not carry its size for good.
+
+    // Box the future so that it does not enlarge the connection's task for the connection's whole lifetime.
     match timeout(SIGN_IN_TIME_MAX, Box::pin(identify(context, anonymous))).await {
         Ok(Err(ConnectionError::Io(error))) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-        // Errors of these kinds are logged once for each client: a stranger must not flood the log.
+        // Convert the error to `Refused`, which is rate-limited per client, so that an unauthenticated client cannot flood the log.
         Ok(Err(error)) if !error.is_incompatible() && !matches!(error, ConnectionError::Io(_)) => {
-            tracing::debug!(%error, "a request before a login cannot be read");
+            tracing::debug!(%error, "failed to read a request before authentication");
             Err(ConnectionError::Refused(format!(
-                "a request before a login is malformed, or over {FRAME_BYTES_MAX} bytes"
+                "a request before authentication is malformed or larger than {FRAME_BYTES_MAX} bytes"
             )))
         }
         Ok(identified) => identified,
         Err(_) => {
-            Err(ConnectionError::Refused(format!("no handshake and login within {} s", SIGN_IN_TIME_MAX.as_secs())))
+            Err(ConnectionError::Refused(format!("handshake and authentication timed out after {} s", SIGN_IN_TIME_MAX.as_secs())))
         }
     }
 }
 
-/// Holds a connection back as its address's quota asks. One that would wait too long is closed, and not counted.
+/// Delays a connection to enforce the connection rate quota of its IP address. A connection that would wait too long is rejected and does not count against the quota.
 async fn pace(context: &Context, address: IpAddr) -> Result<(), ConnectionError> {
     let Some(rate) = context.controller.read(|it| it.access().quotas.of_address(address)) else { return Ok(()) };
     let (buckets, now) = (&context.security.quotas, Instant::now());
@@ -104,9 +106,10 @@ async fn pace(context: &Context, address: IpAddr) -> Result<(), ConnectionError>
     let is_refused = buckets.debt(bucket, now) >= CONNECTION_DELAY_MAX;
     let delay = if is_refused { CONNECTION_DELAY_MAX } else { buckets.take(bucket, 1.0, now) };
     context.security.metrics.throttled.inc_by(delay.as_secs_f64());
+
     if is_refused {
         context.metrics.connections_refused.inc();
-        return Err(ConnectionError::Refused(format!("its address is over its {}", Quota::Connections)));
+        return Err(ConnectionError::Refused(format!("the client's IP address exceeds its {} quota", Quota::Connections)));
     }
     if !delay.is_zero() {
         sleep(delay).await;
@@ -126,6 +129,7 @@ async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option
         audit(session, false, &why);
         Err(ConnectionError::Refused(why))
     };
+
     if listener.config.protocol.has_tls() {
         let subject;
         (client.connection, subject) = match security.accept_on(&listener.config, client.connection).await {
@@ -135,7 +139,7 @@ async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option
             }
             Err(error) => return Err(error.into()),
         };
-        // As in Kafka, SASL says who the client is, even if it has shown a certificate.
+        // As in Kafka, the SASL identity takes precedence over a client certificate.
         if let Some(subject) = subject.filter(|_| !listener.config.protocol.has_sasl()) {
             let Some(principal) = security.principal_of_subject(&subject) else {
                 return refused(&client.session, format!("TLS: none of tls.principal_rules fits {subject:?}"));
@@ -145,6 +149,7 @@ async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option
             audit(&client.session, true, "certificate");
         }
     }
+
     if listener.config.protocol.has_sasl() {
         for _ in 0..REQUESTS_MAX {
             if !answer_next(context, &mut client).await? {
@@ -156,12 +161,12 @@ async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option
                 return Ok(Some(Admitted { session: Session::new(listener, principal), ..client }));
             }
         }
-        return Err(ConnectionError::Refused(format!("no login within {REQUESTS_MAX} requests")));
+        return Err(ConnectionError::Refused(format!("the client did not authenticate within {REQUESTS_MAX} requests")));
     }
     Ok(Some(client))
 }
 
-/// Answers one request of a client that has not signed in. Returns whether the connection goes on.
+/// Handles one request from an unauthenticated client. Returns whether the connection stays open.
 async fn answer_next(context: &Arc<Context>, client: &mut Admitted) -> Result<bool, ConnectionError> {
     let Admitted { connection, session, sign_in } = client;
     let (header, body) = match RequestHeader::decode(read_frame(connection).await?) {
@@ -172,6 +177,7 @@ async fn answer_next(context: &Arc<Context>, client: &mut Admitted) -> Result<bo
         Err(error) => return Err(error.into()),
     };
     context.metrics.request(header.api.key());
+
     let call = Call::new(context, header, (connection.peer, 0), session);
     if call.header.api == ApiKey::ApiVersions && !sign_in.is_under_way() {
         let response = api_versions::handle(&call, decode_request(body, call.version())?).await;
@@ -180,10 +186,11 @@ async fn answer_next(context: &Arc<Context>, client: &mut Admitted) -> Result<bo
     if !write(connection, sign_in.handle(&call, body).await?).await? {
         return Ok(false);
     }
-    // After version 0 of the handshake, messages have nothing but their size around them, and a refusal has no words.
+
+    // After SaslHandshake v0, SASL messages have only a size prefix and no Kafka header, so a failure cannot carry an error message.
     while call.header.api == ApiKey::SaslHandshake && call.version() == 0 && sign_in.is_under_way() {
         let response = sign_in.step(&call, &read_frame(connection).await?).await;
-        let size = u32::try_from(response.auth_bytes.len()).expect("it is made of a small frame").to_be_bytes();
+        let size = u32::try_from(response.auth_bytes.len()).expect("a SASL message is small").to_be_bytes();
         let frame = Reply::Frame(vec![Bytes::copy_from_slice(&size), response.auth_bytes]);
         if response.error_code.is_error() || !write(connection, frame).await? {
             return Ok(false);
@@ -192,7 +199,7 @@ async fn answer_next(context: &Arc<Context>, client: &mut Admitted) -> Result<bo
     Ok(true)
 }
 
-/// Reads exactly one frame: what follows belongs to the connection's next reader.
+/// Reads exactly one frame. Reading ahead would take bytes from the reader that serves the connection after admission.
 async fn read_frame(connection: &mut Connection) -> Result<Bytes, ConnectionError> {
     let mut front = [0; SIZE_BYTES];
     connection.reader.read_exact(&mut front).await?;
@@ -206,7 +213,7 @@ async fn read_frame(connection: &mut Connection) -> Result<Bytes, ConnectionErro
     Ok(frame.into())
 }
 
-/// Returns whether the connection goes on.
+/// Writes a reply and returns whether the connection stays open.
 async fn write(connection: &mut Connection, reply: Reply) -> Result<bool, ConnectionError> {
     if let Reply::Frame(slices) | Reply::Last(slices) = &reply {
         connection.writer.write_all(&slices.concat()).await?;

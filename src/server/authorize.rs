@@ -1,6 +1,6 @@
-//! How a handler checks its client's rights. None of this may be called while the controller's state is read.
+//! Authorization checks for request handlers. Never call these methods while reading the controller state.
 //!
-//! `check_*` refuse a request, and go into the audit log. [`Call::may`] only decides what an answer shows.
+//! The `check_*` methods return an authorization error and write to the audit log. [`Call::may`] does neither and is used to filter responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -12,22 +12,22 @@ use crate::machine::access::{Acls, CLUSTER_NAME, Client, Operation, ResourceType
 use crate::protocol::error_code::ErrorCode;
 use crate::security::audit::Event;
 
-/// Lines of the audit log for the denials of one request. Further ones are counted as dropped.
+/// The maximum number of denials that one request writes to the audit log. Further denials are counted as dropped.
 const AUDITED_DENIALS_MAX: u32 = 100;
 
-/// `authorized_operations` has a bit for each operation's code.
+/// Encodes operations as the `authorized_operations` bit field, which has one bit per operation code.
 fn bits(operations: impl Iterator<Item = Operation>) -> i32 {
     operations.fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
 impl Call {
-    /// Whether ACLs decide about this request.
+    /// Returns whether this request is subject to ACLs: they are enforced and the client is not a super user.
     #[must_use]
     pub fn is_restricted(&self) -> bool {
         self.is_enforced && !self.session.principal.is_super
     }
 
-    /// The client, for ACLs.
+    /// Returns the principal and address that ACLs are matched against.
     #[must_use]
     pub fn client(&self) -> Client<'_> {
         Client { principal: self.session.principal.name(), address: self.peer.ip() }
@@ -39,32 +39,32 @@ impl Call {
         !self.is_restricted() || self.context.controller.read(|controller| allows(&controller.access().acls))
     }
 
-    /// Whether the client may do this.
+    /// Returns whether the client is authorized to perform `operation` on the named resource.
     #[must_use]
     pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         self.by_acls(operation, kind, |acls| acls.allows(self.client(), operation, kind, name))
     }
 
-    /// Whether the client may do this with the cluster.
+    /// Returns whether the client is authorized to perform `operation` on the cluster.
     #[must_use]
     pub fn may_cluster(&self, operation: Operation) -> bool {
         self.may(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// Whether the client may know of a topic.
+    /// Returns whether the client is authorized to describe the topic.
     #[must_use]
     pub fn sees_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, ResourceType::Topic, name)
     }
 
-    /// Whether the client may do this with any topic.
+    /// Returns whether the client is authorized to perform `operation` on at least one topic.
     #[must_use]
     pub fn may_some_topic(&self, operation: Operation) -> bool {
         let kind = ResourceType::Topic;
         self.by_acls(operation, kind, |acls| acls.allows_some(self.client(), operation, kind))
     }
 
-    /// What the client may do with a resource, as `authorized_operations`.
+    /// Returns the operations that the client may perform on a resource, as an `authorized_operations` bit field.
     #[must_use]
     pub fn authorized_operations(&self, kind: ResourceType, name: &str) -> i32 {
         let all = operations(kind).iter().copied();
@@ -76,7 +76,7 @@ impl Call {
         })
     }
 
-    /// The same for the cluster: nothing, unless the client may describe it.
+    /// Returns the `authorized_operations` bit field for the cluster, or 0 if the client may not describe the cluster.
     #[must_use]
     pub fn cluster_operations(&self) -> i32 {
         match self.may_cluster(Operation::Describe) {
@@ -85,15 +85,15 @@ impl Call {
         }
     }
 
-    /// Checks an operation on a topic.
+    /// Authorizes an operation on a topic.
     ///
     /// # Errors
-    /// The code that the client is told. So for all that follow.
+    /// Returns the authorization error code for the response, as do the other `check_*` methods.
     pub fn check_topic(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
         self.check(operation, ResourceType::Topic, name)
     }
 
-    /// Checks an operation on a topic that is named by its id. A topic that this broker does not know is refused as such.
+    /// Authorizes an operation on a topic given by id. If ACLs apply or auditing is on, an unknown id fails with `UNKNOWN_TOPIC_ID`.
     pub fn check_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), ErrorCode> {
         if !self.is_restricted() && self.context.security.audit.is_none() {
             return Ok(());
@@ -101,23 +101,23 @@ impl Call {
         self.check_topic(operation, &self.context.controller.topic_name(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?)
     }
 
-    /// Checks an operation on a topic, which the same right on the cluster allows, too.
+    /// Authorizes an operation on a topic. Permission for the same operation on the cluster is also sufficient.
     pub fn check_topic_or_cluster(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
         let kind = ResourceType::Topic;
         self.decided(self.may_cluster(operation) || self.may(operation, kind, name), operation, kind, name)
     }
 
-    /// Checks an operation on a group.
+    /// Authorizes an operation on a group.
     pub fn check_group(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
         self.check(operation, ResourceType::Group, name)
     }
 
-    /// Checks an operation on a transactional id.
+    /// Authorizes an operation on a transactional id.
     pub fn check_transaction(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
         self.check(operation, ResourceType::TransactionalId, id)
     }
 
-    /// Checks an operation on the cluster.
+    /// Authorizes an operation on the cluster.
     pub fn check_cluster(&self, operation: Operation) -> Result<(), ErrorCode> {
         self.check(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
@@ -141,6 +141,7 @@ impl Call {
                 audit.record(event, is_change);
             }
         }
+
         if allowed {
             return Ok(());
         }
@@ -154,7 +155,7 @@ impl Call {
         })
     }
 
-    /// Writes down a change that the client has made.
+    /// Records a change made by the client in the audit log.
     pub fn audit_change(&self, change: impl std::fmt::Display) {
         if let Some(audit) = &self.context.security.audit {
             audit.record(Event { detail: &change.to_string(), ..self.event("change", true) }, true);

@@ -1,4 +1,4 @@
-//! What clients are told about brokers and about the leaders of partitions.
+//! Broker endpoints and partition leaders, as reported to clients.
 
 use std::collections::BTreeSet;
 
@@ -8,27 +8,27 @@ use crate::config::{HostPort, Protocol};
 use crate::ids::{BrokerId, PartitionId, Term};
 use crate::protocol::value::Text;
 
-/// A broker, as clients reach it.
+/// The endpoint at which clients reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerEndpoint {
-    /// Its id.
+    /// The broker id.
     pub id: BrokerId,
-    /// Its host.
+    /// The advertised host.
     pub host: Text,
-    /// Its port.
+    /// The advertised port.
     pub port: i32,
-    /// Its rack.
+    /// The broker's rack, if configured.
     pub rack: Option<Text>,
 }
 
 impl Session {
-    /// Returns how this session's client reaches a broker: at its listener of the same name, if it has one.
+    /// Returns the endpoint of `broker` for the listener name that this session uses, or `None` if that broker has no such listener.
     #[must_use]
     pub fn endpoint(&self, context: &Context, broker: BrokerId) -> Option<BrokerEndpoint> {
         self.reach(context, context.endpoint(broker)?)
     }
 
-    /// The same for a broker whose first listener is known.
+    /// Maps the endpoint of a broker's first listener to that broker's endpoint for the listener name that this session uses.
     #[must_use]
     pub fn reach(&self, context: &Context, first: BrokerEndpoint) -> Option<BrokerEndpoint> {
         let (id, name) = (first.id, &self.listener.config.name);
@@ -54,7 +54,7 @@ impl Context {
         }
     }
 
-    /// Returns how clients reach a broker's first listener, if that is known.
+    /// Returns the advertised endpoint of a broker's first listener, if known.
     #[must_use]
     pub fn endpoint(&self, broker: BrokerId) -> Option<BrokerEndpoint> {
         if broker == self.broker {
@@ -71,7 +71,7 @@ impl Context {
         })
     }
 
-    /// Returns the brokers that are alive, this one among them, by id.
+    /// Returns the live brokers, including this one, sorted by id.
     #[must_use]
     pub fn brokers(&self) -> Vec<BrokerEndpoint> {
         let mut brokers = self.all_brokers();
@@ -79,20 +79,20 @@ impl Context {
         brokers
     }
 
-    /// Returns all brokers with known addresses, alive or not, by id.
+    /// Returns all brokers with a known address, including offline ones, sorted by id.
     #[must_use]
     pub fn all_brokers(&self) -> Vec<BrokerEndpoint> {
         let ids: Vec<BrokerId> = self.controller.read(|controller| controller.brokers().map(|(id, _)| id).collect());
         ids.into_iter().filter_map(|id| self.endpoint(id)).collect()
     }
 
-    /// Whether a broker is alive: this one hears it, or another one says so.
+    /// Returns whether a broker is alive, meaning that it is reachable from this broker or that another broker reports it as reachable.
     #[must_use]
     pub fn is_alive(&self, broker: BrokerId) -> bool {
         broker == self.broker || self.node.is_heard_of(broker)
     }
 
-    /// Returns the ids of all brokers that are alive.
+    /// Returns the ids of all live brokers.
     #[must_use]
     pub fn alive(&self) -> BTreeSet<BrokerId> {
         self.node.heard_of().into_iter().chain([self.broker]).collect()
@@ -104,39 +104,37 @@ impl Context {
         if let Some(term) = self.replicas.get(id).and_then(|replica| replica.term()) {
             return Some((self.broker, term));
         }
-        // No client is sent to this broker if it was just elected, or cannot serve now.
+        // Do not report this broker as the leader while it cannot serve the partition, for example right after its election.
         self.node.told_leader(id).filter(|(leader, _)| *leader != self.broker)
     }
 
-    /// Returns the brokers of voters that lack entries which their leader had a moment ago.
+    /// Returns the brokers whose voting replicas were behind the partition leader at the leader's last check.
     #[must_use]
     pub fn lagging_voters(&self, id: PartitionId) -> Vec<BrokerId> {
         self.node.behind(id)
     }
 
-    /// Returns how many replicas of a partition are in sync: its voters on brokers that are alive.
+    /// Returns the number of the partition's voting replicas on live brokers, which Produce treats as the ISR size.
     #[must_use]
     pub fn live_voters(&self, id: PartitionId) -> usize {
         let brokers = self.controller.read(|controller| controller.holders(id));
         brokers.into_iter().filter(|broker| self.is_alive(*broker)).count()
     }
 
-    /// Returns leader and epoch for a client that asked the wrong broker (KIP-951); -1 if unknown.
+    /// Returns the leader id and epoch for a client that sent its request to the wrong broker (KIP-951). Both are -1 if unknown.
     #[must_use]
     pub fn leader_hint(&self, id: PartitionId) -> (i32, i32) {
         self.leader(id).map_or((-1, -1), |(leader, term)| (leader.0, term.epoch()))
     }
 
-    /// Returns the broker to which clients send changes for the controller. It is the leader or, without one, this
-    /// broker, which waits for a leader and forwards them. As in Kafka it is never -1, or librdkafka would not ask
-    /// again.
+    /// Returns the controller id to report in Metadata responses: the controller leader or, if there is none, this broker, which waits for a leader and forwards requests to it. As in Kafka, the id is never -1, because librdkafka would not retry.
     #[must_use]
     pub fn controller_for_clients(&self) -> i32 {
         let told = self.node.told_leader(PartitionId::CONTROLLER);
         told.map_or(self.broker, |(leader, _)| leader).0
     }
 
-    /// Returns the broker that leads the controller, or -1 if there is none now.
+    /// Returns the id of the controller leader, or -1 if there is currently none.
     #[must_use]
     pub fn controller_id(&self) -> i32 {
         self.controller.leader().map_or(-1, |leader| leader.0)

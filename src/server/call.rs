@@ -1,4 +1,4 @@
-//! One request, as its handler sees it.
+//! The per-request context that is passed to handlers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,29 +16,29 @@ use crate::protocol::header::RequestHeader;
 use crate::protocol::wire::Response;
 use crate::security::buckets::Bucket;
 
-/// One request, as its handler sees it.
+/// The context of one request: its header, its connection and the client's quotas.
 #[derive(Clone)]
 pub struct Call {
-    /// What all handlers share.
+    /// The state shared by all handlers.
     pub context: Arc<Context>,
     /// The request's header.
     pub header: RequestHeader,
     /// The peer's address.
     pub peer: SocketAddr,
-    /// The connection's number: later connections have higher ones.
+    /// The connection's sequence number. Newer connections have higher numbers.
     pub connection: u64,
-    /// The connection's listener and client.
+    /// The connection's session, which holds the listener and the client's principal.
     pub session: Arc<Session>,
-    /// Whether ACLs counted when the request came.
+    /// Whether ACLs were enforced when the request arrived.
     pub(super) is_enforced: bool,
-    /// `None` if the cluster has no quotas.
+    /// The client's quotas, or `None` if the cluster has no quotas.
     quotas: Option<Quotas>,
-    /// How many denials of this request went to the audit log, if there is one.
+    /// The number of authorization denials in this request, or `None` if the audit log is disabled.
     pub(super) denials: Option<Arc<AtomicU32>>,
 }
 
 impl Call {
-    /// Begins a request, and charges its client the time that the connection has taken since the last one.
+    /// Creates the context for a request, and charges the connection's processing time since the previous request to the client's request quota.
     pub(super) fn new(
         context: &Arc<Context>,
         header: RequestHeader,
@@ -54,6 +54,7 @@ impl Call {
         if quotas.is_none() {
             session.stop_timing();
         }
+
         let (context, session) = (Arc::clone(context), Arc::clone(session));
         let denials = context.security.audit.is_some().then(Arc::default);
         let call = Self { context, header, peer, connection, session, is_enforced, quotas, denials };
@@ -61,19 +62,19 @@ impl Call {
         call
     }
 
-    /// The request's version.
+    /// Returns the request's API version.
     #[must_use]
     pub fn version(&self) -> i16 {
         self.header.version
     }
 
-    /// Returns the reply that carries `response`.
+    /// Encodes `response` as the reply to this request.
     #[must_use]
     pub fn reply<R: Response>(&self, response: &R) -> Reply {
         reply(self.header.version, self.header.correlation_id, response)
     }
 
-    /// As [`Call::reply`], and tells the client for how long a quota holds its connection back.
+    /// Encodes `response` like [`Call::reply`], and sets its throttle time if a quota has muted the connection.
     #[must_use]
     pub fn respond<R: Response>(&self, mut response: R) -> Reply {
         if let Some(time) = self.session.muted_for() {
@@ -82,12 +83,12 @@ impl Call {
         self.reply(&response)
     }
 
-    /// The client's bucket, if it has such a quota.
+    /// Returns the client's token bucket for `quota`, or `None` if that quota is not set.
     pub(super) fn bucket(&self, quota: Quota) -> Option<Bucket> {
         self.quotas.as_ref()?.iter().find(|(known, _)| *known == quota).map(|(_, bucket)| *bucket)
     }
 
-    /// Charges the client so much. Returns whether it is over its quota; its connection is held back then.
+    /// Charges `amount` to the client's quota. If the quota is exceeded, mutes the connection and returns `true`.
     pub(super) fn charge(&self, quota: Quota, amount: usize) -> bool {
         self.take(quota, amount as f64)
     }
@@ -102,8 +103,7 @@ impl Call {
         !debt.is_zero()
     }
 
-    /// Charges for partitions that are created or deleted (KIP-599). From version `refuses_from` on, a client that is
-    /// over its quota already is refused.
+    /// Charges created or deleted partitions to the controller mutation quota (KIP-599). In API version `refuses_from` and later, rejects a client that has already exceeded the quota.
     pub(super) fn charge_mutation(&self, partitions: usize, refuses_from: i16) -> Result<(), ErrorCode> {
         if partitions > 0 && self.charge(Quota::Mutations, 0) && self.version() >= refuses_from {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
@@ -113,12 +113,12 @@ impl Call {
     }
 }
 
-/// Returns the reply that carries `response`.
+/// Encodes `response` as a reply frame. Returns a reply that closes the connection if encoding fails.
 pub(super) fn reply<R: Response>(version: i16, correlation_id: i32, response: &R) -> Reply {
     match encode_response(version, correlation_id, response) {
         Ok(frame) => Reply::Frame(frame),
         Err(error) => {
-            // A handler set a field that this version lacks: a bug. A test encodes every response at every version.
+            // This is a bug: a handler set a field that this API version does not have. A test encodes every response in every version.
             tracing::error!(api = R::NAME, version, %error, "a response could not be encoded");
             Reply::Close
         }

@@ -1,4 +1,4 @@
-//! The rights that each API checks. `docs/security.md` has this table, and a test keeps it current.
+//! The permissions that each API checks. `docs/security.md` contains a copy of this table, and a test keeps the copy up to date.
 
 use crate::machine::access::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
@@ -7,7 +7,7 @@ use crate::machine::access::ResourceType::{Cluster, Group, Topic, TransactionalI
 use crate::machine::access::{Operation, ResourceType};
 use crate::protocol::api::ApiKey as Api;
 
-/// All that the handler of an API may check. Only the APIs with which a client signs in check nothing.
+/// Returns every permission that the handler of `api` may check. Only the APIs that a client needs to authenticate have no checks.
 #[must_use]
 pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
     match api {
@@ -62,7 +62,7 @@ pub const fn checks(api: Api) -> &'static [(Operation, ResourceType)] {
     }
 }
 
-/// The operations that a resource has, for `authorized_operations`.
+/// Returns the operations that apply to a resource type, for computing `authorized_operations`.
 pub(super) const fn operations(kind: ResourceType) -> &'static [Operation] {
     match kind {
         Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
@@ -91,6 +91,6 @@ mod tests {
         }
         let table: String =
             rows.iter().map(|(apis, checked)| format!("| {} | {checked} |\n", apis.join(", "))).collect();
-        assert!(include_str!("../../docs/security.md").contains(&table), "docs/security.md must have:\n{table}");
+        assert!(include_str!("../../docs/security.md").contains(&table), "docs/security.md must contain:\n{table}");
     }
 }

@@ -1,40 +1,40 @@
-//! The broker's own configuration, by the names that Kafka's tools look for.
+//! The broker's static configuration, reported under the config names that Kafka tools expect.
 //!
-//! These configs are only shown. Defaults for topic configs are the controller's, and can change at any time.
+//! These configs are read-only. Defaults for topic configs are stored in the controller instead and can change at runtime.
 
 use crate::config::Config;
 use crate::machine::controller::Controller;
 use crate::machine::topic_config::Kind;
 use crate::security::ADMIN;
 
-/// The config for the default number of replicas.
+/// The name of the config for the default replication factor.
 pub const DEFAULT_REPLICATION: &str = "default.replication.factor";
 
-/// The config with the principals that may do everything, and semicolons between them.
+/// The name of the config that lists the super users, separated by semicolons.
 pub const SUPER_USERS: &str = "super.users";
 
 /// A config that does not change while the broker runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerConfig {
-    /// Kafka's name for it.
+    /// The Kafka config name.
     pub name: &'static str,
-    /// Its value, as text.
+    /// The config value as a string.
     pub value: String,
-    /// Its type.
+    /// The config's data type.
     pub kind: Kind,
-    /// Whether it is shown as set by the operator, or as a default.
+    /// Whether the value is reported as set by the operator rather than as a default.
     pub is_set: bool,
-    /// What it does, for people.
+    /// The documentation string that DescribeConfigs returns.
     pub doc: &'static str,
 }
 
-/// Returns the default number of replicas: 3, which survive the loss of one, or fewer for want of brokers.
+/// Returns the default replication factor: 3, which tolerates one broker failure, or fewer if fewer brokers are available for placement.
 #[must_use]
 pub fn default_replication_factor(controller: &Controller) -> i16 {
     i16::try_from(controller.placeable_brokers().take(3).count()).expect("at most three")
 }
 
-/// Returns all of these configs by name. The host and port are those at which clients reach the broker.
+/// Returns all static broker configs, sorted by name.
 #[must_use]
 pub fn broker_configs(config: &Config, advertised_host: &str, advertised_port: i32) -> Vec<BrokerConfig> {
     let mut all = fixed_configs(config, advertised_host, advertised_port);
@@ -42,7 +42,7 @@ pub fn broker_configs(config: &Config, advertised_host: &str, advertised_port: i
     if config.security.has_super_user() {
         let admin = config.security.admin_password.as_ref().map(|_| format!("User:{ADMIN}"));
         let users = admin.into_iter().chain(config.security.super_users.clone()).collect::<Vec<_>>().join(";");
-        all.push(chosen(SUPER_USERS, Kind::String, users, "Principals that may do everything."));
+        all.push(chosen(SUPER_USERS, Kind::String, users, "The principals that bypass all ACL checks."));
     }
     all.sort_by_key(|config| config.name);
     all
@@ -56,7 +56,7 @@ fn given(name: &'static str, kind: Kind, value: &str, doc: &'static str) -> Brok
     BrokerConfig { name, value: value.to_owned(), kind, is_set: false, doc }
 }
 
-/// Returns the broker's identity and addresses, and fixed values.
+/// Returns the configs for the broker's identity and addresses, and the configs with hard-coded values.
 fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
     let listeners = config.kafka.all_listeners();
     let advertised = listeners.iter().skip(1).map(|it| format!(",{}://{}", it.name, it.advertised(it.listen.port)));
@@ -65,18 +65,18 @@ fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
     let listen = listeners.iter().map(|it| format!("{}://{}", it.name, it.listen)).collect::<Vec<_>>().join(",");
     let id = config.broker.id.to_string();
     vec![
-        chosen("advertised.listeners", Kind::List, advertised, "Where clients reach this broker."),
+        chosen("advertised.listeners", Kind::List, advertised, "The addresses advertised to clients."),
         chosen("broker.id", Kind::Int, id.clone(), "This broker's id."),
         given("delete.topic.enable", Kind::Boolean, "true", "Topics can be deleted."),
         given(
             "inter.broker.protocol.version",
             Kind::String,
             "4.4-IV0",
-            "Which Kafka this broker's versions look like.",
+            "The Kafka release whose protocol versions this broker reports.",
         ),
-        chosen("listeners", Kind::List, listen, "Where this broker listens."),
-        chosen("log.dirs", Kind::List, data_dir, "Where this broker keeps its data."),
-        given("max.request.partition.size.limit", Kind::Int, "2000", "Partitions in one page of described topics."),
+        chosen("listeners", Kind::List, listen, "The addresses that this broker listens on."),
+        chosen("log.dirs", Kind::List, data_dir, "The directory in which this broker stores its data."),
+        given("max.request.partition.size.limit", Kind::Int, "2000", "The maximum number of partitions in a DescribeTopicPartitions response."),
         chosen("node.id", Kind::Int, id, "This broker's id."),
         chosen(
             "process.roles",
@@ -87,98 +87,98 @@ fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
     ]
 }
 
-/// Returns a config's value, as the file sets it.
+/// A function that reads a config's value from the configuration file.
 type Value = fn(&Config) -> String;
-/// The configs that the file can change: name, type, value, and a description for people.
+/// The configs that can be set in the configuration file, as (name, type, value, documentation).
 const ROWS: &[(&str, Kind, Value, &str)] = &[
     (
         "auto.create.topics.enable",
         Kind::Boolean,
         |c| c.topics.auto_create.to_string(),
-        "Whether asking for a topic's metadata creates it.",
+        "Whether a Metadata request automatically creates a topic that does not exist.",
     ),
     (
         "connections.max.idle.ms",
         Kind::Long,
         |c| (u64::from(c.limits.idle_seconds) * 1000).to_string(),
-        "After this long without a request a connection is closed.",
+        "The time after which an idle connection is closed.",
     ),
     (
         DEFAULT_REPLICATION,
         Kind::Int,
-        // Without one, the number depends on the number of brokers. DescribeConfigs fills it in.
+        // If unset, the default depends on the number of brokers, and DescribeConfigs fills it in.
         |c| c.topics.replication_factor.map(|factor| factor.to_string()).unwrap_or_default(),
-        "Replicas of a topic that does not say.",
+        "The default replication factor for new topics.",
     ),
     (
         "fetch.max.bytes",
         Kind::Int,
         |c| c.limits.fetch_bytes.to_string(),
-        "Records in one fetch response, whatever the client asks for (but never less than one batch).",
+        "The maximum number of record bytes in a fetch response. The first batch is returned even if it is larger.",
     ),
     (
         "group.consumer.heartbeat.interval.ms",
         Kind::Int,
         |c| c.groups.consumer_heartbeat_interval_ms.to_string(),
-        "How often a member of the consumer protocol shall show itself.",
+        "The heartbeat interval for group members that use the consumer protocol.",
     ),
     (
         "group.consumer.session.timeout.ms",
         Kind::Int,
         |c| c.groups.consumer_session_timeout_ms.to_string(),
-        "How long a member of the consumer protocol may be silent.",
+        "The session timeout for group members that use the consumer protocol.",
     ),
     (
         "group.initial.rebalance.delay.ms",
         Kind::Int,
         |c| c.groups.initial_rebalance_delay_ms.to_string(),
-        "How long the first members of an empty group wait for others.",
+        "How long the first rebalance of an empty group waits for more members to join.",
     ),
     (
         "group.max.session.timeout.ms",
         Kind::Int,
         |c| c.groups.session_timeout_max_ms.to_string(),
-        "The longest session that a member may ask for.",
+        "The maximum session timeout that a group member may request.",
     ),
-    ("group.max.size", Kind::Int, |c| c.groups.members.to_string(), "The most members of a group."),
+    ("group.max.size", Kind::Int, |c| c.groups.members.to_string(), "The maximum number of members in a group."),
     (
         "group.min.session.timeout.ms",
         Kind::Int,
         |c| c.groups.session_timeout_min_ms.to_string(),
-        "The shortest session that a member may ask for.",
+        "The minimum session timeout that a group member may request.",
     ),
-    ("max.connections", Kind::Int, |c| c.limits.connections.to_string(), "Client connections open at a time."),
+    ("max.connections", Kind::Int, |c| c.limits.connections.to_string(), "The maximum number of client connections."),
     (
         "max.incremental.fetch.session.cache.slots",
         Kind::Int,
         |c| c.limits.fetch_sessions.to_string(),
-        "Incremental fetch sessions kept.",
+        "The maximum number of incremental fetch sessions.",
     ),
-    ("num.partitions", Kind::Int, |c| c.topics.partitions.to_string(), "Partitions of a topic that does not say."),
+    ("num.partitions", Kind::Int, |c| c.topics.partitions.to_string(), "The default partition count for new topics."),
     (
         "offsets.retention.minutes",
         Kind::Int,
         |c| c.groups.offsets_retention_minutes.to_string(),
-        "How long the offsets of a group without members are kept.",
+        "How long the committed offsets of an empty group are retained.",
     ),
     (
         "producer.id.expiration.ms",
         Kind::Long,
         |c| (u64::from(c.limits.producer_idle_seconds) * 1000).to_string(),
-        "An idempotent producer that writes nothing is forgotten after this long.",
+        "The time after which the state of an idle idempotent producer expires.",
     ),
-    ("socket.request.max.bytes", Kind::Int, |c| c.limits.request_bytes.to_string(), "The longest request frame."),
+    ("socket.request.max.bytes", Kind::Int, |c| c.limits.request_bytes.to_string(), "The maximum request size."),
     (
         "transaction.max.timeout.ms",
         Kind::Int,
         |c| c.transactions.timeout_max_ms.to_string(),
-        "The longest timeout that a transactional producer may ask for.",
+        "The maximum transaction timeout that a producer may request.",
     ),
     (
         "transaction.partition.verification.enable",
         Kind::Boolean,
         |c| c.transactions.verify_partitions.to_string(),
-        "Whether records of a transaction are taken only if its coordinator knows their partition.",
+        "Whether a leader verifies that its partition is in the transaction before it accepts transactional records.",
     ),
 ];
 

@@ -1,12 +1,8 @@
-//! One client's connection: frames in, replies out in the order of their requests.
+//! Serves one client connection: reads request frames and writes replies in request order.
 //!
-//! The reading half reserves the slot of a frame's reply before it reads the next frame. The writing half waits for the
-//! slots in order. So several Produce requests can be in flight, their batches are submitted in order, and no reply
-//! overtakes another (the protocol is strictly FIFO per connection).
+//! The reader reserves a reply slot for each frame before it reads the next one, and the writer awaits the slots in order. Several Produce requests can therefore be in flight while their batches are submitted and their replies are sent in order (the protocol is strictly FIFO per connection).
 //!
-//! A peer cannot take memory that it does not fill: room for a frame grows as bytes arrive, and is taken from the
-//! broker's budget before it is allocated. A peer that sends slowly is disconnected when others need its memory. A peer
-//! that does not read its replies is not read from any more, and is disconnected after a while.
+//! A peer cannot reserve memory without sending data: a frame's buffer grows as bytes arrive, and each increase is acquired from the broker's memory budget before it is allocated. A slow sender is disconnected when other connections need its memory. If a peer does not read its replies, the broker stops reading its requests and eventually disconnects it.
 
 use std::io;
 use std::pin::pin;
@@ -34,35 +30,34 @@ use crate::net::{Connection, Reader, Writer};
 use crate::protocol::api::ApiKey;
 use crate::protocol::frame::{self, SIZE_BYTES};
 
-/// Replies that may wait in a connection. The client's further requests wait in the socket.
+/// The maximum number of queued replies per connection. Further requests stay unread in the socket.
 const REPLIES_WAITING_MAX: usize = 64;
-/// Bytes of ready replies that may wait in a connection, beside the reply that is being written.
+/// The maximum total size of a connection's queued ready replies, excluding the reply that is being written.
 const REPLY_BYTES_WAITING_MAX: usize = 1 << 20;
-/// Smaller replies do not count towards that limit: there are at most [`REPLIES_WAITING_MAX`].
+/// Replies below this size do not count toward the limit on queued bytes, because [`REPLIES_WAITING_MAX`] already bounds them.
 const REPLY_BYTES_COUNTED: usize = 4 << 10;
-/// The first room for a frame; more is added as bytes arrive. So small that all connections together leave most of the
-/// budget free, whatever they announce.
+/// The initial memory reservation for a frame, which grows as bytes arrive. It is small enough that most of the budget stays free even if every connection announces a large frame.
 const FIRST_ROOM_BYTES: usize = 8 << 10;
-/// The buffer of an idle connection.
+/// The read buffer size of an idle connection.
 const IDLE_ROOM_BYTES: usize = 4 << 10;
-/// How long a connection keeps room for another frame as large as its last one.
+/// How long a connection keeps a read buffer sized for its previous frame before it shrinks the buffer.
 const ROOM_KEPT: Duration = Duration::from_secs(1);
-/// Bytes of the next frame move to a buffer of their own if they are fewer than this.
+/// Leftover bytes of the next frame are copied to a new buffer if they are fewer than this limit.
 const MOVED_BYTES_MAX: usize = 64 << 10;
-/// While others wait for memory, a frame beyond its first room must grow by [`PACE_BYTES`] in each such period.
+/// The interval at which a frame's progress is checked. While other frames wait for memory, a frame that has outgrown its initial reservation must receive [`PACE_BYTES`] per interval.
 const PACE_PERIOD: Duration = Duration::from_secs(1);
-/// See [`PACE_PERIOD`].
+/// The minimum number of bytes that a large frame must receive per [`PACE_PERIOD`] while memory is scarce.
 const PACE_BYTES: usize = 64 << 10;
 /// The largest buffer that is allocated before the first bytes of a frame arrive.
 const READ_AHEAD_BYTES_MAX: usize = 256 << 10;
-/// Slices given to one vectored write.
+/// The maximum number of slices in one vectored write.
 const SLICES_PER_WRITE: usize = 64;
-/// A request that takes this long is remembered, unless it waits for records, for other members or after a wrong password.
+/// The threshold for recording a request as slow. APIs that wait by design (for records, for group members or after a wrong password) are exempt.
 const SLOW: Duration = Duration::from_millis(100);
 const MEANT_TO_WAIT: [ApiKey; 4] = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::SaslAuthenticate];
 const PRINCIPAL_CHARS_MAX: usize = 200;
 
-/// A reply's slot with the memory that its request holds.
+/// A queued reply slot, together with the memory permits that its request holds.
 struct Queued {
     slot: Slot,
     api_key: i16,
@@ -71,15 +66,15 @@ struct Queued {
     _waiting: Option<OwnedSemaphorePermit>,
 }
 
-/// Serves a connection until either side ends it. Once the broker stops, it only answers the requests that it has read.
+/// Serves a connection until either side closes it. During broker shutdown, only requests that were already read get a response.
 ///
 /// # Errors
-/// Why the connection ended, unless the peer just closed it.
+/// Returns the reason why the connection ended, unless the peer closed it normally.
 pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop) -> Result<(), ConnectionError> {
     let Admitted { connection, session, sign_in } = admitted;
     let Connection { reader, writer, peer, .. } = connection;
     let (slots, queue) = mpsc::channel(REPLIES_WAITING_MAX);
-    // Turns true when the peer has gone or the broker stops: waiting fetches then answer with what they have.
+    // Set to true when the peer disconnects or the broker shuts down, so that waiting fetches return immediately.
     let (closing, closed) = watch::channel(false);
     let peer = Peer {
         address: peer,
@@ -88,6 +83,7 @@ pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop
         session,
         samples: BatchSampler::default(),
     };
+
     let mut frames = Frames::new(reader);
     let reading = async {
         let outcome = read_requests(&context, &peer, sign_in, &mut frames, &slots, stop).await;
@@ -99,7 +95,7 @@ pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop
     tokio::pin!(reading, writing);
     tokio::select! {
         biased;
-        // The peer stopped reading, or a reply closes the connection: what the peer still sends is not read.
+        // The peer stopped reading or a reply closed the connection, so ignore any further requests.
         written = &mut writing => written,
         outcome = &mut reading => {
             writing.await?;
@@ -118,7 +114,7 @@ async fn read_requests(
 ) -> Result<(), ConnectionError> {
     let room = Arc::new(Semaphore::new(REPLY_BYTES_WAITING_MAX));
     let mut stopped = pin!(stop.wait());
-    // A stop never interrupts `dispatch`: some batches may be written by then, and the producer must be told.
+    // Shutdown must not cancel `dispatch`: some batches may already be written, and the producer needs their result.
     while !stop.has_begun() {
         let next = tokio::select! {
             biased;
@@ -126,10 +122,11 @@ async fn read_requests(
             () = &mut stopped => None,
         };
         let Some((frame, mut memory)) = next else { break };
-        let api_key = i16::from_be_bytes(*frame.first_chunk().expect("no request is shorter"));
+        let api_key = i16::from_be_bytes(*frame.first_chunk().expect("every frame contains an API key"));
         let read_at = Instant::now();
         let slot = dispatch::dispatch(context, peer, &mut sign_in, frame, &mut memory).await?;
-        // What the client has sent behind a request that ends its connection is not carried out.
+
+        // Do not execute requests that were pipelined after a request that closes the connection.
         let is_last = matches!(slot, Slot::Ready(Reply::Last(_)));
         if let Slot::Ready(_) = slot {
             note_answer(context, peer, api_key, read_at);
@@ -138,7 +135,7 @@ async fn read_requests(
             0 => None,
             bytes => Arc::clone(&room).acquire_many_owned(bytes).await.ok(),
         };
-        // The writer has ended if the peer stopped reading or a reply closed the connection.
+        // The send fails if the writer has exited because the peer stopped reading or a reply closed the connection.
         let queued = Queued { slot, api_key, read_at, _memory: memory, _waiting: waiting };
         if slots.send(queued).await.is_err() || is_last {
             break;
@@ -147,7 +144,7 @@ async fn read_requests(
     Ok(())
 }
 
-/// Counts the time that a request took, and remembers the request if it was slow.
+/// Records a request's latency, and adds the request to the slow request history if it was slow.
 fn note_answer(context: &Context, peer: &Peer, api_key: i16, read_at: Instant) {
     let took = read_at.elapsed();
     context.metrics.answered(api_key, took);
@@ -164,7 +161,7 @@ fn note_answer(context: &Context, peer: &Peer, api_key: i16, read_at: Instant) {
     });
 }
 
-/// Returns how many bytes a ready reply counts; at most the limit, or it would wait forever.
+/// Returns the number of bytes that a ready reply counts toward the queue limit. The result is capped at the limit, or a larger reply would wait forever.
 fn queued_bytes(slot: &Slot) -> u32 {
     let Slot::Ready(Reply::Frame(slices)) = slot else { return 0 };
     match slices.iter().map(Bytes::len).sum::<usize>() {
@@ -173,16 +170,16 @@ fn queued_bytes(slot: &Slot) -> u32 {
     }
 }
 
-/// How far a frame has come, for the watch on its time.
+/// The progress of reading a frame, used to detect slow senders.
 #[derive(Default)]
 struct Progress {
     arrived: AtomicUsize,
     granted: AtomicUsize,
-    /// Whether it waits for memory and not for the peer.
+    /// Whether the read is waiting for memory rather than for the peer.
     is_starved: AtomicBool,
 }
 
-/// Cuts the byte stream into frames.
+/// Splits the byte stream into request frames.
 struct Frames {
     reader: Reader,
     buffer: BytesMut,
@@ -194,7 +191,7 @@ impl Frames {
         Self { reader, buffer: BytesMut::new(), last_frame_bytes: 0 }
     }
 
-    /// Returns the next frame without its size, and the memory that it holds; `None` if the peer closed the connection.
+    /// Returns the next frame without its size prefix, together with its memory permit. Returns `None` if the peer closed the connection.
     async fn next(
         &mut self,
         context: &Context,
@@ -207,11 +204,13 @@ impl Frames {
             }
             context.metrics.received(read);
         }
+
         session.take_over_debt(context, &self.buffer);
-        // After the first bytes, since a waiting fetch may use up a quota meanwhile; before any memory is taken.
+        // Throttle after the first bytes arrive, because a pending fetch may have exhausted a quota in the meantime, and before any memory is reserved.
         while let Some(time) = session.muted_for() {
             tokio::time::sleep(time).await;
         }
+
         let (limit, began, progress) = (context.limits.frame, Instant::now(), Progress::default());
         let frame = self.frame(context, &progress);
         tokio::pin!(frame);
@@ -237,10 +236,10 @@ impl Frames {
         }
     }
 
-    /// Waits for the first bytes of a frame and returns their number; 0 if the peer closed the connection.
+    /// Waits for the first bytes of a frame. Returns the number of bytes read, or 0 if the peer closed the connection.
     async fn first_bytes(&mut self, idle: Duration) -> Result<usize, ConnectionError> {
         let began = Instant::now();
-        // Room for a frame like the last one, so that the next one arrives in one read and is never moved.
+        // Size the buffer for the previous frame, so that a similar frame arrives in one read and is never copied.
         let mut room = (self.last_frame_bytes + FRONT_BYTES).clamp(IDLE_ROOM_BYTES, READ_AHEAD_BYTES_MAX);
         loop {
             self.buffer = BytesMut::with_capacity(room);
@@ -260,7 +259,7 @@ impl Frames {
         progress: &Progress,
     ) -> Result<(Bytes, MemoryPermit), ConnectionError> {
         while self.buffer.len() < FRONT_BYTES {
-            // A frame too short for an API key is refused now: no more bytes would come.
+            // Reject a frame that is too short to hold an API key now, instead of waiting for bytes that will never arrive.
             if let Some(size) = self.buffer.first_chunk() {
                 frame::check_least_size(*size)?;
             }
@@ -270,13 +269,15 @@ impl Frames {
                 read => context.metrics.received(read),
             }
         }
+
         let front = self.buffer.first_chunk().expect("the loop has read this much");
         let size = frame::request_size(*front, context.limits.request_bytes);
         let whole = SIZE_BYTES
             + size.map_err(|error| other_protocol(front).map_or_else(|| error.into(), ConnectionError::Foreign))?;
+
         let (mut memory, mut granted) = (MemoryPermit::default(), 0);
         while granted < whole || self.buffer.len() < whole {
-            // At most twice what has arrived, so that a frame that is announced and never sent costs little.
+            // Reserve at most twice the bytes received so far, so that a frame that is announced but never sent costs little memory.
             let wanted = whole.min((self.buffer.len() * 2).max(FIRST_ROOM_BYTES));
             if granted < wanted {
                 progress.is_starved.store(true, Relaxed);
@@ -296,10 +297,11 @@ impl Frames {
                 progress.arrived.store(self.buffer.len(), Relaxed);
             }
         }
+
         self.last_frame_bytes = whole;
         let mut frame = self.buffer.split_to(whole);
         if self.buffer.len() < MOVED_BYTES_MAX {
-            // Bytes of the next frame move to a buffer of their own, so that this one is freed with the reply.
+            // Copy the start of the next frame to a new buffer, so that this frame's buffer is freed once its reply is sent.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         let body = frame.split_off(SIZE_BYTES);
@@ -307,9 +309,9 @@ impl Frames {
     }
 }
 
-/// The size and API key, with which a request begins.
+/// The length of a request's prefix: the frame size and the API key.
 const FRONT_BYTES: usize = SIZE_BYTES + 2;
-/// Bytes read beyond a frame, since the next one may have arrived too.
+/// The number of extra bytes to read past the end of a frame, in case the next frame has already arrived.
 const READ_AHEAD: usize = 512;
 
 async fn write_replies(
@@ -318,7 +320,7 @@ async fn write_replies(
     mut writer: Writer,
     mut queue: mpsc::Receiver<Queued>,
 ) -> Result<(), ConnectionError> {
-    // Small answers to Produce that are ready. One sync ends several at a time, which then share a write.
+    // Small Produce responses that are ready to send. One fsync often completes several requests, so their responses share one write.
     let mut gathered: Vec<Bytes> = Vec::new();
     while let Some(queued) = queue.recv().await {
         let is_produce = queued.api_key == ApiKey::Produce.key();
@@ -337,6 +339,7 @@ async fn write_replies(
                 reply
             }
         };
+
         let is_last = matches!(reply, Reply::Last(_) | Reply::Close);
         if let Reply::Frame(slices) | Reply::Last(slices) = reply {
             gathered.extend(slices);
@@ -349,11 +352,12 @@ async fn write_replies(
             break;
         }
     }
-    // The end of TLS is a message, which a peer may leave unread.
+
+    // Closing a TLS stream writes a close_notify message, which can block if the peer is not reading.
     Ok(tokio::time::timeout(context.limits.frame, writer.shutdown()).await.unwrap_or(Ok(()))?)
 }
 
-/// Writes all slices with as few system calls as possible. The peer must read some of them within each idle time.
+/// Writes all slices with as few system calls as possible. Fails if the peer reads nothing for the idle timeout.
 async fn write_all(context: &Context, writer: &mut Writer, slices: Vec<Bytes>) -> Result<(), ConnectionError> {
     let (patience, mut first, mut skip) = (context.limits.idle, 0, 0);
     while first < slices.len() {
@@ -370,6 +374,7 @@ async fn write_all(context: &Context, writer: &mut Writer, slices: Vec<Bytes>) -
         let Ok(written) = tokio::time::timeout(patience, write).await else {
             return Err(ConnectionError::Unread(patience));
         };
+
         let mut written = written?;
         context.metrics.sent(written);
         if written == 0 && slices[first..end].iter().any(|slice| !slice.is_empty()) {
@@ -381,7 +386,8 @@ async fn write_all(context: &Context, writer: &mut Writer, slices: Vec<Bytes>) -
         }
         skip += written;
     }
-    // TLS may keep the last bytes back.
+
+    // Flush, because TLS may still be buffering the last bytes.
     match poll_immediate(writer.flush()).await {
         Some(flushed) => Ok(flushed?),
         None => Ok(tokio::time::timeout(patience, writer.flush())
@@ -398,9 +404,9 @@ mod tests {
     fn other_protocols_are_named_and_none_of_them_is_a_frame() {
         let said = |front: &[u8; FRONT_BYTES]| other_protocol(front).unwrap_or("a frame");
         for (front, what) in [
-            (b"GET / ", "an HTTP request"),
-            (b"PRI * ", "an HTTP request"),
-            (b"\x16\x03\x01\0\xf4\x01", "a TLS handshake"),
+            (b"GET / ", "received an HTTP request"),
+            (b"PRI * ", "received an HTTP request"),
+            (b"\x16\x03\x01\0\xf4\x01", "received a TLS handshake"),
         ] {
             assert!(said(front).starts_with(what), "{}", said(front));
             assert!(frame::request_size(*front, 100 << 20).is_err());

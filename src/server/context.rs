@@ -1,4 +1,4 @@
-//! What all request handlers share.
+//! The state shared by all request handlers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,20 +28,20 @@ use crate::replica::ReplicaSet;
 use crate::security::Security;
 use crate::sync::Mutex;
 
-/// The listener's limits.
+/// Limits on client connections and requests.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Connections open at a time; further ones are closed at once.
+    /// The maximum number of open connections. Further connections are closed immediately.
     pub connections: usize,
-    /// The largest request.
+    /// The maximum request size in bytes.
     pub request_bytes: usize,
-    /// Memory for requests in flight, over all connections.
+    /// The memory budget for in-flight requests across all connections, in bytes.
     pub in_flight_bytes: usize,
-    /// The largest fetch reply, whatever the client asks for.
+    /// The maximum size of a fetch response, regardless of the limit that the client requests.
     pub fetch_bytes: usize,
-    /// How long a connection may be silent, or a reply unread.
+    /// How long a connection may stay idle or leave a reply unread before it is closed.
     pub idle: Duration,
-    /// How long a request may take to arrive, from its first byte.
+    /// The maximum time to receive a complete request, measured from its first byte.
     pub frame: Duration,
 }
 
@@ -52,18 +52,18 @@ pub struct TopicDefaults {
     pub auto_create: bool,
     /// The number of partitions.
     pub partitions: i32,
-    /// The number of replicas; `None` is the lower of 3 and the number of brokers.
+    /// The replication factor. `None` means 3, or the number of brokers if that is lower.
     pub replication_factor: Option<i16>,
 }
 
-/// What the operator has set for transactions.
+/// The broker's transaction settings.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionRules {
-    /// The feature `transaction.version`, which tells clients the protocol to use.
+    /// The level of the `transaction.version` feature, which selects the transaction protocol that clients use.
     pub version: i16,
-    /// The longest timeout that a producer may ask for.
+    /// The maximum transaction timeout that a producer may request.
     pub timeout_max_ms: i32,
-    /// Whether the leader of a partition asks the coordinator before it takes records of a V1 transaction.
+    /// Whether a partition leader verifies a V1 transaction with the coordinator before it accepts the transaction's records.
     pub verifies: bool,
 }
 
@@ -77,65 +77,65 @@ impl From<&Config> for TransactionRules {
     }
 }
 
-/// Raises the cluster's level (the feature `ottla.version`).
+/// Upgrades the cluster version (the `ottla.version` feature).
 pub trait Upgrade: Send + Sync + 'static {
-    /// Raises the level to `to`, or only says whether that is possible. The error is for people.
+    /// Upgrades the cluster version to `to`, or only validates the upgrade if `only_ask` is set. The error is a human-readable message.
     fn upgrade(&self, to: Level, only_ask: bool) -> BoxFuture<'_, Result<(), String>>;
 }
 
-/// What all request handlers share.
+/// The state shared by all request handlers.
 pub struct Context {
-    /// This broker.
+    /// This broker's id.
     pub broker: BrokerId,
     /// The cluster's id.
     pub cluster_id: String,
-    /// The host that clients are told to connect to.
+    /// The host advertised to clients for the first listener.
     pub advertised_host: String,
-    /// The port that clients are told to connect to.
+    /// The port advertised to clients for the first listener.
     pub advertised_port: i32,
-    /// This broker's listeners; the host and port above are those of the first.
+    /// This broker's listeners.
     pub listeners: Vec<Arc<OpenListener>>,
-    /// What tells who a client is.
+    /// The certificates, credentials and settings used to authenticate clients.
     pub security: Arc<Security>,
-    /// The rack that clients are told for this broker.
+    /// This broker's rack, as reported to clients.
     pub rack: Option<String>,
     /// The cluster's controller.
     pub controller: Arc<ControllerHandle>,
-    /// The node that knows the other brokers.
+    /// The Raft node, which tracks the liveness of other brokers and the partition leaders.
     pub node: Arc<Node>,
-    /// Raises the cluster's level.
+    /// The hook that upgrades the cluster version.
     pub upgrade: Arc<dyn Upgrade>,
-    /// The partitions that this broker holds.
+    /// The partition replicas hosted on this broker.
     pub replicas: Arc<ReplicaSet>,
     /// The group coordinators on this broker.
     pub coordinators: Arc<GroupCoordinators>,
     /// The transaction coordinators on this broker.
     pub transactions: Arc<Transactions>,
-    /// What the operator has set for transactions.
+    /// The broker's transaction settings.
     pub transaction_rules: TransactionRules,
     /// Defaults for new topics.
     pub topics: TopicDefaults,
-    /// Whether the seeds have joined, which the default replication factor waits for.
+    /// Tracks whether the seed brokers have joined. Topic creation with the default replication factor waits until they have.
     pub formation: Arc<Formation>,
-    /// The operator's limits on how fast replicas move.
+    /// The replication throttle for reassignments.
     pub throttle: Throttle,
-    /// The broker configs that do not change while it runs.
+    /// The static broker configs that DescribeConfigs reports.
     pub broker_configs: Vec<BrokerConfig>,
-    /// The data directory's path, for people.
+    /// The path of the data directory, as reported to clients.
     pub data_dir: String,
-    /// Draws the ids of new topics.
+    /// The random number generator for topic ids, member ids and replica placement.
     pub random: Mutex<StdRng>,
-    /// The listener's limits.
+    /// Limits on client connections and requests.
     pub limits: Limits,
-    /// The memory for requests in flight.
+    /// The memory budget for in-flight requests.
     pub request_memory: RequestMemory,
     /// The fetch sessions.
     pub sessions: Sessions,
     /// The disk, for reads that have to wait for the device.
     pub disk: Arc<dyn Disk>,
-    /// The time of day.
+    /// The wall clock.
     pub clock: Arc<dyn Clock>,
-    /// When warnings about incompatible clients were logged last.
+    /// The rate limiter for warnings about incompatible or rejected clients.
     pub incompatible: LogLimiter,
     /// The broker's metrics.
     pub metrics: Arc<Metrics>,
@@ -149,7 +149,7 @@ impl Context {
         TopicId(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
     }
 
-    /// Returns a random start for the placement of partitions.
+    /// Returns a random starting position for replica placement.
     #[must_use]
     pub fn draw_start(&self) -> u32 {
         self.random.lock().random()

@@ -1,4 +1,4 @@
-//! From a frame to its handler: what all requests have in common, then one exhaustive match.
+//! Routes a request frame to its handler, after the steps that are common to all requests.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -24,24 +24,24 @@ use crate::protocol::frame::decode_request;
 use crate::protocol::header::{HeaderError, RequestHeader};
 use crate::protocol::wire::Request;
 
-/// The other end of a connection.
+/// The per-connection state that handlers need.
 pub struct Peer {
-    /// Its address.
+    /// The client's address.
     pub address: SocketAddr,
-    /// The connection's number.
+    /// The connection's sequence number.
     pub connection: u64,
-    /// Turns true when it has gone or the broker stops: waiting requests then answer at once.
+    /// Becomes true when the client disconnects or the broker shuts down, so that waiting requests return immediately.
     pub closed: watch::Receiver<bool>,
-    /// Its listener, and who it is.
+    /// The connection's session, which holds the listener and the client's principal.
     pub session: Arc<Session>,
-    /// Chooses the compressed batches that are checked.
+    /// Selects the compressed batches whose records are validated.
     pub samples: handlers::batch_sampler::BatchSampler,
 }
 
-/// Decodes a request and runs its handler. Returns a slot for the reply. The `memory` of the request may grow.
+/// Decodes a request, runs its handler and returns the reply slot. May acquire more memory for the request's permit, `memory`.
 ///
 /// # Errors
-/// If the request cannot be understood: the caller closes the connection, as Kafka does.
+/// Fails if the request cannot be decoded. The caller then closes the connection, as Kafka does.
 pub(super) async fn dispatch(
     context: &Arc<Context>,
     peer: &Peer,
@@ -51,13 +51,14 @@ pub(super) async fn dispatch(
 ) -> Result<Slot, ConnectionError> {
     let (header, body) = match RequestHeader::decode(frame) {
         Ok(parts) => parts,
-        // Only ApiVersions is answered in a version that this broker lacks (KIP-511).
+        // ApiVersions is the only API that gets a response when the request version is unsupported (KIP-511).
         Err(HeaderError::Version { api: ApiKey::ApiVersions, correlation_id, .. }) => {
             return Ok(Slot::Ready(reply(0, correlation_id, &handlers::api_versions::unsupported())));
         }
         Err(error) => return Err(error.into()),
     };
     context.metrics.request(header.api.key());
+
     let call = Call::new(context, header, (peer.address, peer.connection), &peer.session);
     if sign_in.takes(call.header.api) {
         return Box::pin(sign_in.handle(&call, body)).await.map(Slot::Ready);
@@ -142,7 +143,7 @@ async fn answer<R: Request>(
     body: Bytes,
     handler: impl AsyncFnOnce(&Call, R) -> R::Response,
 ) -> Result<Slot, ConnectionError> {
-    // Boxed, so that no connection carries the size of the largest handler for good.
+    // Box the future so that every connection's task does not permanently grow to the size of the largest handler.
     let mut handling = Box::pin(async move {
         let request = decode_request::<R>(body, call.version())?;
         let response = handler(call, request).await;
@@ -151,7 +152,7 @@ async fn answer<R: Request>(
     poll_fn(|task| poll_apart(handling.as_mut(), task)).await
 }
 
-/// Keeps a handler's code out of its caller. With all of them in one function, the optimiser takes many minutes for it.
+/// Polls a handler without inlining it into the caller. With all handlers inlined into one function, the optimizer takes many minutes.
 #[inline(never)]
 fn poll_apart<F: Future>(handling: Pin<&mut F>, task: &mut task::Context<'_>) -> task::Poll<F::Output> {
     handling.poll(task)

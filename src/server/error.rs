@@ -1,6 +1,6 @@
-//! The one table that maps the broker's errors to Kafka's error codes. A new variant does not compile without a code.
+//! Maps the broker's internal errors to Kafka error codes. The matches are exhaustive, so a new error variant does not compile until it has a code.
 //!
-//! Clients do not retry after `UNKNOWN_SERVER_ERROR`, so it never stands for a transient error.
+//! Clients do not retry on `UNKNOWN_SERVER_ERROR`, so that code is never used for a transient error.
 
 use std::cmp::Ordering;
 
@@ -15,19 +15,19 @@ use crate::replica::{ReadFailure, SubmitError};
 
 use super::context::Context;
 
-/// Returns the code for a partition that this broker cannot serve.
+/// Returns the error code for a partition that this broker cannot serve.
 #[must_use]
 pub fn missing_partition(context: &Context, id: PartitionId) -> ErrorCode {
     match context.replicas.held(id) {
         Some(HostedPartition::Offline(_)) => ErrorCode::KAFKA_STORAGE_ERROR,
         Some(HostedPartition::Online(_)) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        // Another broker leads it, or it was created a moment ago: the client looks for the leader.
+        // The partition is on other brokers or was just created. This code makes the client refresh its metadata.
         None if context.controller.has_partition(id) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     }
 }
 
-/// Returns the code for a batch that was not taken.
+/// Returns the error code for a batch that could not be appended.
 #[must_use]
 pub fn submit(error: &SubmitError) -> ErrorCode {
     match error {
@@ -45,19 +45,19 @@ fn refused(refusal: Refusal) -> ErrorCode {
     }
 }
 
-/// Returns a transaction coordinator's code for a client that may not know `PRODUCER_FENCED` (KIP-588).
+/// Replaces `PRODUCER_FENCED` with `INVALID_PRODUCER_EPOCH` for clients that do not support the newer code (KIP-588).
 #[must_use]
 pub fn fenced(code: ErrorCode, knows_fenced: bool) -> ErrorCode {
     if code == ErrorCode::PRODUCER_FENCED && !knows_fenced { ErrorCode::INVALID_PRODUCER_EPOCH } else { code }
 }
 
-/// Returns the code for a write to a partition that its transaction does not have (KIP-890).
+/// Returns the error code for a transactional write to a partition that was not added to the transaction (KIP-890).
 #[must_use]
 pub const fn not_in_transaction(knows_abortable: bool) -> ErrorCode {
     if knows_abortable { ErrorCode::TRANSACTION_ABORTABLE } else { ErrorCode::INVALID_TXN_STATE }
 }
 
-/// Returns the code for an invalid batch.
+/// Returns the error code for an invalid batch.
 #[must_use]
 pub fn batch(error: &BatchError) -> ErrorCode {
     match error {
@@ -79,10 +79,10 @@ pub fn batch(error: &BatchError) -> ErrorCode {
     }
 }
 
-/// Checks a client's leader epoch (-1: none) against the term in which this broker serves the partition (KIP-320).
+/// Validates the client's leader epoch against the term in which this broker leads the partition (KIP-320). An epoch of -1 skips the comparison.
 ///
 /// # Errors
-/// If this broker does not lead, or if the client's epoch or the broker's is old.
+/// Fails if this broker is not the leader or if the two epochs differ.
 pub fn leader_epoch(term: Option<Term>, known: i32) -> Result<(), ErrorCode> {
     let epoch = term.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?.epoch();
     match known.cmp(&epoch) {
@@ -93,28 +93,28 @@ pub fn leader_epoch(term: Option<Term>, known: i32) -> Result<(), ErrorCode> {
     }
 }
 
-/// Returns the code for a read that failed.
+/// Returns the error code for a failed log read.
 #[must_use]
 pub fn read(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
-        // Only this range is damaged: the client can skip it, and all others are served.
+        // Only this range is corrupt. The client can skip it, and the rest of the log is still served.
         ReadError::Corrupt(_) => ErrorCode::CORRUPT_MESSAGE,
         ReadError::Io(_) => ErrorCode::KAFKA_STORAGE_ERROR,
     }
 }
 
-/// Returns the code for a read of a replica that failed.
+/// Returns the error code for a failed replica read.
 #[must_use]
 pub fn replica_read(failure: &ReadFailure) -> ErrorCode {
     match failure {
         ReadFailure::Log(error) => read(error),
-        // The client asks another broker.
+        // This code makes the client retry on another broker.
         ReadFailure::Stopped(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
     }
 }
 
-/// Returns the code for a refused change.
+/// Returns the error code for a change that the controller rejected.
 #[must_use]
 pub fn controller(kind: Kind) -> ErrorCode {
     match kind {

@@ -1,4 +1,4 @@
-//! Keeps topics from getting too few replicas while the seeds of a new cluster are still joining.
+//! Prevents topics from being created with too few replicas while the seed brokers of a new cluster are still joining.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use crate::controller::ControllerHandle;
 use crate::machine::controller::Controller;
 use crate::machine::controller::names::is_internal;
 
-/// How long after a start on an empty data directory the cluster may be new although it has topics.
+/// How long after starting with an empty data directory the broker treats the cluster as new, even if the cluster already has topics.
 const NEW_FOR: Duration = Duration::from_secs(60);
-/// The longest that a request waits for the seeds. They usually join within a second.
+/// The maximum time that a request waits for the seed brokers. They usually join within a second.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// Requests poll, because a watch channel would wake them in a random order, which the simulation cannot repeat.
+/// The polling interval. Requests poll because a watch channel would wake them in random order, which would make the simulation nondeterministic.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
-/// Whether the cluster has had as many brokers as the default replication factor needs.
+/// Tracks whether enough brokers have joined the cluster for the default replication factor.
 pub struct Formation {
-    /// The number of seeds, at most three.
+    /// The number of seed brokers, capped at three.
     expected: usize,
     new_until: Option<Instant>,
-    /// Stays set when brokers are removed later.
+    /// Whether the expected number of brokers has joined. Stays true even if brokers are removed later.
     is_formed: AtomicBool,
 }
 
@@ -35,7 +35,7 @@ impl Formation {
         Arc::new(Self { expected: seeds.len().min(3), new_until, is_formed: AtomicBool::new(false) })
     }
 
-    /// Ends when enough brokers have joined.
+    /// Waits until enough brokers have joined, then marks the cluster as formed.
     pub(crate) async fn watch(self: Arc<Self>, controller: Arc<ControllerHandle>) {
         let mut decided = controller.decided();
         while controller.read(|it| it.brokers().count()) < self.expected {
@@ -46,14 +46,14 @@ impl Formation {
         self.is_formed.store(true, Ordering::Relaxed);
     }
 
-    /// A cluster that has had topics for a while may really be smaller than its list of seeds.
+    /// Returns whether more seed brokers are expected to join. An established cluster with user topics may legitimately be smaller than its seed list.
     fn is_forming(&self, controller: &Controller) -> bool {
         let is_new = self.new_until.is_some_and(|until| Instant::now() < until);
         controller.brokers().count() < self.expected
             && (is_new || controller.topics().all(|topic| is_internal(&topic.name)))
     }
 
-    /// Waits a while for the seeds. The error says why no default replication factor can be chosen yet.
+    /// Waits briefly for the seed brokers to join. On timeout, returns a message that explains why the default replication factor cannot be chosen yet.
     pub(crate) async fn wait(&self, controller: &ControllerHandle, deadline: Option<Instant>) -> Result<(), String> {
         let latest = Instant::now() + WAIT_MAX;
         loop {

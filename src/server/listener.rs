@@ -1,4 +1,4 @@
-//! A listener, as its connections and the handlers see it.
+//! The runtime state of a Kafka listener.
 
 use std::sync::atomic::AtomicUsize;
 
@@ -7,10 +7,10 @@ use crate::config::{HostPort, Listener};
 /// One of this broker's listeners.
 #[derive(Debug)]
 pub struct OpenListener {
-    /// What the operator has set.
+    /// The listener's configuration.
     pub config: Listener,
-    /// Where clients are told to connect.
+    /// The address advertised to clients.
     pub advertised: HostPort,
-    /// How many of its connections have not signed in yet.
+    /// The number of connections on this listener that have not authenticated yet.
     pub strangers: AtomicUsize,
 }

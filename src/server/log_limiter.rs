@@ -1,4 +1,4 @@
-//! Warnings that are logged once an hour for each client: an incompatible client tries to connect again and again.
+//! Limits each warning to once per hour per client, because an incompatible client reconnects repeatedly.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -8,19 +8,19 @@ use tokio::time::Instant;
 
 use crate::sync::Mutex;
 
-/// How long a warning about a client is not repeated.
+/// The minimum time between identical warnings about one client.
 const SILENCE: Duration = Duration::from_secs(3600);
-/// How many warnings are remembered. After so many within an hour, new ones are not logged.
+/// The maximum number of tracked warnings. Once this many are logged within an hour, new warnings are suppressed.
 const SAID_MAX: usize = 1000;
 
-/// When each warning was logged last, by client and text.
+/// Tracks when each warning was last logged, keyed by client address and message.
 #[derive(Debug, Default)]
 pub struct LogLimiter {
     said: Mutex<HashMap<(IpAddr, String), Instant>>,
 }
 
 impl LogLimiter {
-    /// Whether a warning about a client is to be logged now. If so, it counts as logged.
+    /// Returns whether the warning `what` about `client` should be logged now. If so, records it as logged.
     pub fn is_due(&self, client: IpAddr, what: String, now: Instant) -> bool {
         let key = (client, what);
         let mut said = self.said.lock();
@@ -47,9 +47,9 @@ mod tests {
         let (seldom, now) = (LogLimiter::default(), Instant::now());
         let is_due = |client: u32, what: &str, now| seldom.is_due(client.to_be_bytes().into(), what.to_owned(), now);
         assert!(is_due(0, "a", now) && !is_due(0, "a", now + SILENCE / 2) && is_due(0, "b", now));
-        assert!(is_due(0, "a", now + SILENCE), "an hour is over");
+        assert!(is_due(0, "a", now + SILENCE), "the warning is logged again after an hour");
         let said = (1..5000).filter(|client| is_due(*client, "a", now + SILENCE)).count();
         assert_eq!(said, SAID_MAX - 1);
-        assert!(is_due(1, "a", now + SILENCE * 2), "others are forgotten");
+        assert!(is_due(1, "a", now + SILENCE * 2), "expired entries are evicted");
     }
 }

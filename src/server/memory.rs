@@ -1,28 +1,26 @@
-//! The memory of requests in flight: one budget for all connections, from which memory is taken before it is allocated.
+//! The memory budget for in-flight requests, shared by all connections. Memory is acquired from the budget before it is allocated.
 //!
-//! A frame takes memory as its bytes arrive, so frames hold some and wait for more. Invariants:
-//! - Some frame can always go on: when the budget is spent, one waiting frame at a time may exceed it by all that it
-//!   still needs. So requests take at most the budget and one request more.
-//! - Frames of up to `SMALL_FRAME_BYTES` do not wait behind large ones: an eighth of the budget is reserved for them.
+//! A frame acquires memory as its bytes arrive, so a frame can hold memory while it waits for more. Invariants:
+//! - At least one frame can always make progress. When the budget is exhausted, one waiting frame at a time may overdraw it by as much as that frame still needs. Total memory is therefore bounded by the budget plus one request.
+//! - Frames of up to `SMALL_FRAME_BYTES` do not wait behind large frames, because an eighth of the budget is reserved for small frames.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 
-/// The budget's unit: a permit stands for this many bytes.
+/// The number of bytes that one semaphore permit represents.
 const UNIT_BYTES: usize = 1 << 10;
 /// The largest frame that counts as small.
 const SMALL_FRAME_BYTES: usize = 64 << 10;
-/// The memory for a partition's answer until it is encoded, roughly.
+/// The approximate memory needed for one partition's response until the response is encoded.
 const ANSWER_BYTES: usize = 512;
-/// The answers to so many partitions or fewer are not counted.
+/// Responses for up to this many partitions do not count against the budget.
 const FEW_PARTITIONS: usize = 64;
-/// The memory for a list's element and its answer, roughly, for each byte of it in the request. Some ten bytes become
-/// names, decisions and results of some hundred.
+/// The approximate ratio of a request's memory use to its encoded size. A list element of tens of bytes expands to hundreds of bytes of names, decisions and results.
 const UNFOLDED_PER_BYTE: usize = 32;
 
-/// The budget.
+/// The memory budget for in-flight requests.
 #[derive(Debug)]
 pub struct RequestMemory {
     shared: Arc<Semaphore>,
@@ -31,7 +29,7 @@ pub struct RequestMemory {
     waiting: AtomicUsize,
 }
 
-/// What one request holds of the budget, until it is dropped.
+/// The part of the memory budget that one request holds. Dropping the permit releases the memory.
 #[derive(Debug, Default)]
 pub struct MemoryPermit {
     shared: Option<OwnedSemaphorePermit>,
@@ -39,12 +37,12 @@ pub struct MemoryPermit {
     beyond: Option<OwnedSemaphorePermit>,
 }
 
-/// The broker is stopping.
+/// The error returned when the broker is shutting down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the broker is stopping")]
 pub struct Stopping;
 
-/// Counts one waiting frame, until it is dropped.
+/// Counts a frame as waiting for memory until the guard is dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl Drop for Waiting<'_> {
@@ -65,7 +63,7 @@ fn keep(held: &mut Option<OwnedSemaphorePermit>, more: OwnedSemaphorePermit) {
 }
 
 impl RequestMemory {
-    /// A budget of so many bytes.
+    /// Creates a budget of `bytes` bytes.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         let permits = (bytes / UNIT_BYTES).min(Semaphore::MAX_PERMITS);
@@ -74,15 +72,15 @@ impl RequestMemory {
         Self { shared: semaphore(permits - small), small: semaphore(small), overdraft: semaphore(1), waiting: 0.into() }
     }
 
-    /// Takes `bytes` more for a frame of `whole` bytes, and waits until they are free.
+    /// Acquires `bytes` more bytes for a frame whose total size is `whole`, waiting until the memory is available.
     ///
     /// # Errors
-    /// If the broker is stopping.
+    /// Fails if the broker is shutting down.
     pub async fn grow(&self, held: &mut MemoryPermit, bytes: usize, whole: usize) -> Result<(), Stopping> {
         if held.beyond.is_some() {
             return Ok(());
         }
-        // A request for more than the whole budget goes on once it may exceed the budget.
+        // A request that needs more than the entire budget proceeds once it gets the overdraft permit.
         let more = units(bytes);
         match Arc::clone(&self.shared).try_acquire_many_owned(more) {
             Ok(permit) => {
@@ -92,6 +90,7 @@ impl RequestMemory {
             Err(TryAcquireError::Closed) => return Err(Stopping),
             Err(TryAcquireError::NoPermits) => {}
         }
+
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.waiting);
         let is_small = whole <= SMALL_FRAME_BYTES;
@@ -107,10 +106,10 @@ impl RequestMemory {
         Ok(())
     }
 
-    /// Takes the memory for the answers to `partitions`, if they are more than a few.
+    /// Acquires memory for a response with `partitions` partitions. Responses with few partitions need none.
     ///
     /// # Errors
-    /// If the broker is stopping.
+    /// Fails if the broker is shutting down.
     pub async fn grow_for_answers(&self, held: &mut MemoryPermit, partitions: usize) -> Result<(), Stopping> {
         match partitions {
             ..=FEW_PARTITIONS => Ok(()),
@@ -118,10 +117,10 @@ impl RequestMemory {
         }
     }
 
-    /// Takes the memory for the lists in a large request of `bytes`. A request with records needs none.
+    /// Acquires memory for decoding and processing the lists in a large request of `bytes` bytes. Not needed for requests that carry records.
     ///
     /// # Errors
-    /// If the broker is stopping.
+    /// Fails if the broker is shutting down.
     pub async fn grow_for_lists(&self, held: &mut MemoryPermit, bytes: usize) -> Result<(), Stopping> {
         match bytes {
             ..=SMALL_FRAME_BYTES => Ok(()),
@@ -129,7 +128,7 @@ impl RequestMemory {
         }
     }
 
-    /// Whether a frame waits for memory that other frames hold.
+    /// Returns whether any frame is waiting for memory.
     #[must_use]
     pub fn is_short(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
@@ -154,9 +153,9 @@ mod tests {
         let (mut one, mut two, mut three) = (MemoryPermit::default(), MemoryPermit::default(), MemoryPermit::default());
         assert!(grow(&memory, &mut one, 400 * KIB, 800 * KIB));
         assert!(grow(&memory, &mut two, 300 * KIB, 800 * KIB));
-        assert!(grow(&memory, &mut one, 400 * KIB, 800 * KIB), "beyond the budget");
-        assert!(!grow(&memory, &mut two, 400 * KIB, 800 * KIB), "one at a time");
-        assert!(!memory.is_short(), "no request waits any more");
+        assert!(grow(&memory, &mut one, 400 * KIB, 800 * KIB), "one frame may overdraw the budget");
+        assert!(!grow(&memory, &mut two, 400 * KIB, 800 * KIB), "only one frame at a time may overdraw the budget");
+        assert!(!memory.is_short(), "no request is still waiting");
         drop(one);
         assert!(grow(&memory, &mut two, 400 * KIB, 800 * KIB));
         assert!(grow(&memory, &mut three, 100 * KIB, 100 * KIB));
@@ -168,10 +167,10 @@ mod tests {
         let (mut large, mut small) = (MemoryPermit::default(), MemoryPermit::default());
         assert!(grow(&memory, &mut large, 700 * KIB, 1000 * KIB));
         assert!(grow(&memory, &mut large, 300 * KIB, 1000 * KIB));
-        assert!(grow(&memory, &mut small, 60 * KIB, 60 * KIB), "from their own share");
-        assert!(!grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB), "which has an end too");
+        assert!(grow(&memory, &mut small, 60 * KIB, 60 * KIB), "small frames use their own reserve");
+        assert!(!grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB), "the reserve is limited");
         let answers = memory.grow_for_answers(&mut small, 2000).now_or_never();
-        assert_eq!(answers, None, "a request waits for what its answers take");
+        assert_eq!(answers, None, "a request waits for the memory that its response needs");
         drop((large, small));
         assert!(grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB));
         assert_eq!(memory.grow_for_answers(&mut MemoryPermit::default(), 2000).now_or_never(), Some(Ok(())));
@@ -183,8 +182,8 @@ mod tests {
         let mut held: [MemoryPermit; 3] = Default::default();
         let mut grow = |number: usize, bytes| memory.grow_for_lists(&mut held[number], bytes).now_or_never();
         assert_eq!(grow(0, 700 * KIB), Some(Ok(())));
-        assert_eq!(grow(1, 700 * KIB), Some(Ok(())), "beyond the budget");
+        assert_eq!(grow(1, 700 * KIB), Some(Ok(())), "one request may overdraw the budget");
         assert_eq!(grow(2, 700 * KIB), None);
-        assert_eq!(grow(2, 64 * KIB), Some(Ok(())), "what is small unfolds to little");
+        assert_eq!(grow(2, 64 * KIB), Some(Ok(())), "a small request needs no extra memory");
     }
 }

@@ -1,6 +1,6 @@
 //! The Kafka listeners: admission, connections, dispatch, and one handler file for each API.
 //!
-//! Connections, bytes of requests in flight and waiting replies are limited. Only [`error`] maps errors to codes.
+//! The number of connections, the memory of in-flight requests and the number of queued replies are all bounded. Only [`error`] maps internal errors to Kafka error codes.
 
 mod admission;
 mod authorize;
@@ -42,20 +42,19 @@ use stop::Stop;
 
 pub use context::{Context, Limits, TopicDefaults, TransactionRules, Upgrade};
 
-/// How long the listener pauses when a connection cannot be accepted, as for want of descriptors.
+/// How long the listener backs off after a failed accept, for example when the process is out of file descriptors.
 pub const ACCEPT_REST: Duration = Duration::from_millis(100);
-/// How long clients may take to read their last replies when the broker stops.
+/// How long clients have to read their last replies during broker shutdown.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
 const _: () = assert!(REQUEST_BYTES_MAX <= BATCH_BYTES_MAX);
 
-/// As [`serve_all`], for the first listener alone.
+/// Runs [`serve_all`] for the first listener only.
 pub async fn serve(context: Arc<Context>, listener: Box<dyn Listener>, stop: watch::Receiver<bool>) {
     serve_all(context, vec![listener], stop).await;
 }
 
-/// Accepts connections until `stop` turns true, then lets them answer the requests that they have read. The sockets are
-/// those of the context's listeners, in their order.
+/// Accepts connections until `stop` becomes true, then lets each connection finish the requests that it has already read. `sockets` must be in the same order as the context's listeners.
 pub async fn serve_all(context: Arc<Context>, sockets: Vec<Box<dyn Listener>>, mut stop: watch::Receiver<bool>) {
     let mut last = 0;
     let stopping = Arc::new(Stop::default());
@@ -87,6 +86,7 @@ pub async fn serve_all(context: Arc<Context>, sockets: Vec<Box<dyn Listener>>, m
             }
         }
     }
+
     drop(sockets);
     stopping.begin();
     let answered = async { while connections.join_next().await.is_some() {} };
@@ -94,13 +94,13 @@ pub async fn serve_all(context: Arc<Context>, sockets: Vec<Box<dyn Listener>>, m
         tracing::warn!(
             connections = connections.len(),
             seconds = STOP_GRACE.as_secs(),
-            "connections did not take their last replies, and are closed"
+            "closing connections that did not read their last responses before shutdown"
         );
     }
     connections.shutdown().await;
 }
 
-/// Waits for a connection at any socket. They are asked from `first` on, so that a busy one keeps no other waiting.
+/// Accepts a connection on any of the sockets. Polling starts at index `first`, so that a busy socket cannot starve the others.
 async fn accept(sockets: &[Box<dyn Listener>], first: usize) -> (usize, io::Result<Connection>) {
     let order = (first..first + sockets.len()).map(|at| at % sockets.len());
     let mut waiting: Vec<_> = order.map(|at| (at, sockets[at].accept())).collect();
@@ -138,12 +138,12 @@ async fn run(context: Arc<Context>, listener: Arc<OpenListener>, connection: Con
     match outcome {
         Err(error) if error.is_incompatible() => {
             if context.incompatible.is_due(peer.ip(), error.to_string(), tokio::time::Instant::now()) {
-                tracing::warn!(%peer, %error, "closed a connection (said once an hour for each client)");
+                tracing::warn!(%peer, %error, "closed a connection (logged once per hour per client)");
             }
         }
         Ok(()) | Err(ConnectionError::Idle) => tracing::debug!(%peer, "connection closed"),
         Err(ConnectionError::Io(error)) => tracing::debug!(%peer, %error, "connection lost"),
-        // A client that crashes causes this too.
+        // Log at info level, because a client crash also causes a truncated frame.
         Err(error @ (ConnectionError::CutShort | ConnectionError::SessionOver)) => {
             tracing::info!(%peer, %error, "closed a connection")
         }

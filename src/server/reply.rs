@@ -1,4 +1,4 @@
-//! What becomes of a request: a reply now or later, or the end of its connection.
+//! The outcome of a request: an immediate reply, a deferred reply, or a closed connection.
 
 use std::future::Future;
 use std::io;
@@ -11,21 +11,21 @@ use super::memory::Stopping;
 use crate::protocol::frame::{FrameError, Malformed};
 use crate::protocol::header::HeaderError;
 
-/// The answer to a request.
+/// The reply to a request.
 #[derive(Debug)]
 pub enum Reply {
-    /// A whole frame, in slices.
+    /// A complete response frame, as a list of slices.
     Frame(Vec<Bytes>),
-    /// A whole frame, after which the connection is closed.
+    /// A complete response frame, after which the connection is closed.
     Last(Vec<Bytes>),
-    /// Nothing (acks=0).
+    /// No response is sent (`acks=0`).
     Nothing,
-    /// Nothing, and the connection is closed: the protocol's refusal without an error code.
+    /// No response is sent and the connection is closed. This is how the protocol signals a failure without an error code.
     Close,
 }
 
 impl Reply {
-    /// The same reply, after which the connection is closed.
+    /// Converts this reply into one that also closes the connection.
     #[must_use]
     pub fn last(self) -> Self {
         match self {
@@ -37,63 +37,63 @@ impl Reply {
 
 /// A reply that is ready now or later.
 pub enum Slot {
-    /// Ready.
+    /// The reply is ready now.
     Ready(Reply),
-    /// Ready when the future is; it is polled once all earlier replies are ready.
+    /// The reply is produced by a future, which is polled once all earlier replies are ready.
     Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
 }
 
 impl Slot {
-    /// Returns the slot of a future reply.
+    /// Creates a slot for a reply that the given future produces.
     pub fn later(reply: impl Future<Output = Reply> + Send + 'static) -> Self {
         Self::Later(Box::pin(reply))
     }
 }
 
-/// Why a connection ended, for the log.
+/// The reason why a connection ended, used for logging.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectionError {
-    /// The peer went away or stopped reading.
+    /// An I/O error, for example because the peer disconnected.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The frame's size or API is not allowed.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// The client speaks another protocol.
+    /// The client uses a protocol other than Kafka's, such as HTTP.
     #[error("{0}")]
     Foreign(&'static str),
-    /// The client does not get in: why.
+    /// The client was rejected for the given reason.
     #[error("{0}")]
     Refused(String),
-    /// The client has not signed in again in time.
-    #[error("its session is over: a token has expired, or security.session_seconds have passed")]
+    /// The client did not re-authenticate before its session expired.
+    #[error("the SASL session expired: the token has expired or security.session_seconds has elapsed")]
     SessionOver,
-    /// The header cannot be understood.
+    /// The request header cannot be decoded.
     #[error(transparent)]
     Header(#[from] HeaderError),
-    /// The body cannot be understood.
+    /// The request body cannot be decoded.
     #[error(transparent)]
     Malformed(#[from] Malformed),
     /// A frame took too long to arrive.
     #[error("a frame did not arrive within {} s", .0.as_secs())]
     SlowFrame(Duration),
     /// A frame arrived too slowly while other frames waited for the memory that it held.
-    #[error("a frame stopped after {arrived} bytes while others waited for its memory (limits.in_flight_bytes)")]
+    #[error("a frame stalled after {arrived} bytes while other requests waited for memory (limits.in_flight_bytes)")]
     SlowWhileShort {
-        /// How many bytes had arrived.
+        /// The number of bytes received.
         arrived: usize,
     },
-    /// The memory for a frame did not come free within the time that a frame may take.
-    #[error("memory for a frame did not come free within {} s (limits.in_flight_bytes)", .0.as_secs())]
+    /// No memory became available for a frame within the frame timeout.
+    #[error("no memory became available for a frame within {} s (limits.in_flight_bytes)", .0.as_secs())]
     Starved(Duration),
     /// The broker is stopping.
     #[error(transparent)]
     Stopping(#[from] Stopping),
-    /// The peer ended the connection inside a frame.
-    #[error("the connection ended inside a frame")]
+    /// The peer closed the connection in the middle of a frame.
+    #[error("the connection closed in the middle of a frame")]
     CutShort,
     /// The peer does not read its replies.
-    #[error("a reply was not taken within {} s", .0.as_secs())]
+    #[error("the client did not read a response within {} s", .0.as_secs())]
     Unread(Duration),
     /// The client sent nothing for too long.
     #[error("idle")]
@@ -101,23 +101,23 @@ pub enum ConnectionError {
 }
 
 impl ConnectionError {
-    /// Whether each new connection of the client fails too: it speaks what this broker lacks, or does not get in.
+    /// Returns whether the client will hit the same error when it reconnects, because it uses an unsupported protocol or version or was rejected.
     #[must_use]
     pub const fn is_incompatible(&self) -> bool {
         matches!(self, Self::Foreign(_) | Self::Refused(_) | Self::Header(HeaderError::Version { .. }))
     }
 }
 
-/// Returns what to log if a connection begins with TLS or HTTP, sent here by mistake. No frame has such a size.
+/// Detects a TLS handshake or an HTTP request that was sent to this port by mistake, and returns the message to log. These prefixes are never a valid frame size.
 pub(super) fn other_protocol(front: &[u8]) -> Option<&'static str> {
     const METHODS: [&[u8]; 9] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"PATC", b"DELE", b"OPTI", b"CONN", b"PRI "];
     match front {
         // A handshake record of TLS 1.0 or later.
         [0x16, 3, ..] => Some(
-            "a TLS handshake came, and this port speaks Kafka's protocol without TLS: the client needs security.protocol=PLAINTEXT or SASL_PLAINTEXT",
+            "received a TLS handshake on a port without TLS: the client needs security.protocol=PLAINTEXT or SASL_PLAINTEXT",
         ),
         front if METHODS.iter().any(|method| front.starts_with(method)) => Some(
-            "an HTTP request came, and this port is for Kafka's clients: metrics and probes are on the admin port (admin.listen)",
+            "received an HTTP request on a Kafka port: metrics and probes are on the admin port (admin.listen)",
         ),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! What holds for all requests of a connection: its listener, its client, and the quotas that it is under.
+//! The state shared by all requests on a connection: the listener, the client's principal and its quotas.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,29 +21,29 @@ use crate::security::audit::Event;
 use crate::security::buckets::Bucket;
 use crate::sync::Mutex;
 
-/// For how long a client that was idle may go faster than its quota. Topics are created in bursts: that time is Kafka's.
+/// The burst window: a client that was idle may use this much unused quota at once. Topics are created in bursts, so controller mutations use Kafka's longer window.
 const BURST: Duration = Duration::from_secs(1);
 const MUTATIONS_BURST: Duration = Duration::from_secs(11);
 
-/// The buckets that a client takes from.
+/// The token buckets of the quotas that apply to a client.
 pub type Quotas = Arc<[(Quota, Bucket)]>;
 
-/// A connection of a client.
+/// The session of one client connection.
 #[derive(Debug)]
 pub struct Session {
-    /// The listener that it came to.
+    /// The listener that accepted the connection.
     pub listener: Arc<OpenListener>,
-    /// Who the client is.
+    /// The client's principal.
     pub principal: Principal,
-    /// The quotas, with the controller's version and the client id for which they were looked up.
+    /// The cached quotas, with the controller state version and the client id that they were looked up for.
     known: Mutex<Option<(RaftIndex, Text, Quotas)>>,
-    /// No request is read before this. `is_muted` spares clients without quotas the lock.
+    /// The time until which no request is read. `is_muted` lets clients without quotas skip this lock.
     muted_until: Mutex<Option<Instant>>,
     is_muted: AtomicBool,
-    /// Time that the connection has taken of the runtime, and that is not charged yet. Only counted if `is_timed`.
+    /// The connection's processing time that has not been charged to its quota yet. Measured only if `is_timed` is set.
     busy_nanos: AtomicU64,
     is_timed: AtomicBool,
-    /// Whether a request has come: any other, and a Produce.
+    /// Whether the connection has received a non-Produce request (index 0) and a Produce request (index 1).
     has_asked: [AtomicBool; 2],
 }
 
@@ -67,7 +67,7 @@ impl Session {
         Event { event, allowed, principal, address: Some(address), listener, ..Event::default() }
     }
 
-    /// The quotas of the client under this id, as of the controller's `version`.
+    /// Returns the quotas for this principal and `client_id`. The result is cached until the client id or the controller state `version` changes.
     pub(super) fn quotas(&self, context: &Context, version: RaftIndex, client_id: &str) -> Quotas {
         if let Some((at, id, quotas)) = &*self.known.lock()
             && *at == version
@@ -75,6 +75,7 @@ impl Session {
         {
             return Arc::clone(quotas);
         }
+
         let user = self.principal.user();
         let kinds = [Quota::ProducedBytes, Quota::FetchedBytes, Quota::RequestTime, Quota::Mutations];
         let limits =
@@ -86,20 +87,22 @@ impl Session {
             Some((quota, context.security.quotas.of(key, limit.rate.get(), burst)))
         });
         let quotas: Quotas = buckets.collect();
+
         self.is_timed.store(quotas.iter().any(|(quota, _)| *quota == Quota::RequestTime), Relaxed);
         *self.known.lock() = Some((version, client_id.into(), Arc::clone(&quotas)));
         quotas
     }
 
-    /// Has the first request of a connection, and its first Produce, wait for what the client owes already. Otherwise a
-    /// client would pass its quota by connecting anew for each request. `front` is what has arrived of the request,
-    /// which must hold no memory while it waits. If that is too little to tell, it counts as a Produce without an id.
+    /// Mutes a new connection if the client is already over its quota. Otherwise a client could evade the quota by opening a new connection for each request.
+    ///
+    /// This applies to the first Produce request and to the first other request. `front` is the part of the request received so far; the request must not hold any of the memory budget while it waits. If `front` is too short to decode, the request is treated as a Produce without a client id.
     pub(super) fn take_over_debt(&self, context: &Context, front: &[u8]) {
         let front = front.get(SIZE_BYTES..).unwrap_or_default();
         let is_produce = front.first_chunk().is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce.key());
         if self.has_asked[usize::from(is_produce)].swap(true, Relaxed) {
             return;
         }
+
         let version = context.controller.read(|it| (!it.access().quotas.0.is_empty()).then(|| it.version()));
         let Some(version) = version else { return };
         let client_id = RequestHeader::decode(Bytes::copy_from_slice(front)).ok().and_then(|(it, _)| it.client_id);
@@ -111,12 +114,12 @@ impl Session {
         }
     }
 
-    /// Notes that the cluster has no quotas.
+    /// Stops measuring processing time. Called when the cluster has no quotas.
     pub(super) fn stop_timing(&self) {
         self.is_timed.store(false, Relaxed);
     }
 
-    /// Charges the time of the last request, when the connection has ended.
+    /// Charges the last request's processing time to the client's quota. Called when the connection closes.
     pub(super) fn settle(&self, context: &Context) {
         let quotas = self.known.lock().take().map(|(_, _, quotas)| quotas).unwrap_or_default();
         if let Some((_, bucket)) = quotas.iter().find(|(quota, _)| *quota == Quota::RequestTime) {
@@ -124,7 +127,7 @@ impl Session {
         }
     }
 
-    /// Reads no request for so long from now on (KIP-219). Returns by how much that is longer than before.
+    /// Stops reading requests for `time` from now (KIP-219). Returns how much this extends the current mute period.
     pub(super) fn mute(&self, time: Duration) -> Duration {
         let (now, mut until) = (Instant::now(), self.muted_until.lock());
         let longer = time.saturating_sub(until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now)));
@@ -133,7 +136,7 @@ impl Session {
         longer
     }
 
-    /// For how long no request is read any more.
+    /// Returns the remaining mute time, or `None` if the connection is not muted.
     pub(super) fn muted_for(&self) -> Option<Duration> {
         if !self.is_muted.load(Relaxed) {
             return None;
@@ -144,7 +147,7 @@ impl Session {
         left
     }
 
-    /// Runs one step of the connection's task, and counts its time if a quota limits that.
+    /// Runs one poll of the connection's task, and measures its duration if a request time quota applies.
     pub(super) fn timed<T>(&self, step: impl FnOnce() -> T) -> T {
         let began = self.is_timed.load(Relaxed).then(Instant::now);
         let outcome = step();
@@ -154,7 +157,7 @@ impl Session {
         outcome
     }
 
-    /// The time that was counted since the last call.
+    /// Returns the processing time measured since the previous call and resets it.
     pub(super) fn take_busy(&self) -> Duration {
         Duration::from_nanos(self.busy_nanos.swap(0, Relaxed))
     }

@@ -1,4 +1,4 @@
-//! SASL on one connection: the first login, later ones (KIP-368), and the end of a session.
+//! SASL on one connection: initial authentication, re-authentication (KIP-368) and session expiry.
 
 use std::time::Duration;
 
@@ -19,33 +19,33 @@ use crate::security::Principal;
 use crate::security::audit::Event;
 use crate::security::sasl::{Exchange, Failure, Login, Setting, Step};
 
-/// For how long a client may be connected without saying who it is.
+/// The maximum time that a connection may stay unauthenticated.
 pub(super) const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
-/// A refusal comes so long after the client's message, whatever was wrong with it.
+/// The time from a client's message to the authentication failure response. It is the same for every cause of failure.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
-/// How far a connection's client has signed in.
+/// The SASL authentication state of a connection.
 #[derive(Default)]
 pub(super) struct SignIn {
-    /// Who it has proved to be.
+    /// The authenticated principal, or `None` before the first successful authentication.
     pub(super) principal: Option<Principal>,
     exchange: Option<Exchange>,
-    /// When it must have signed in again.
+    /// The session expiry, by which the client must re-authenticate.
     ends: Option<Instant>,
 }
 
 impl SignIn {
-    /// Whether the broker waits for the next message of an exchange.
+    /// Returns whether a SASL exchange is in progress.
     pub(super) const fn is_under_way(&self) -> bool {
         self.exchange.is_some()
     }
 
-    /// Whether a request of a client that has signed in is for [`SignIn::handle`].
+    /// Returns whether an authenticated client's request must go to [`SignIn::handle`], because the client is re-authenticating or its session has expired.
     pub(super) fn takes(&self, api: ApiKey) -> bool {
         self.is_under_way() || self.ends.is_some_and(|ends| api == ApiKey::SaslHandshake || ends <= Instant::now())
     }
 
-    /// Answers a request of a client that has to sign in before anything else.
+    /// Handles a request from a client that must authenticate before it can use other APIs.
     pub(super) async fn handle(&mut self, call: &Call, body: Bytes) -> Result<Reply, ConnectionError> {
         let (api, error_code) = (call.header.api, ErrorCode::ILLEGAL_SASL_STATE);
         Ok(match (api, self.is_under_way()) {
@@ -59,12 +59,12 @@ impl SignIn {
                 call.reply(&SaslHandshakeResponse { error_code, ..Default::default() }).last()
             }
             (ApiKey::ApiVersions, true) => call.reply(&ApiVersionsResponse { error_code, ..Default::default() }).last(),
-            (_, true) => return Err(ConnectionError::Refused(format!("{api} came in the middle of a SASL exchange"))),
+            (_, true) => return Err(ConnectionError::Refused(format!("received {api} during a SASL exchange"))),
             (_, false) if self.principal.is_some() => return Err(ConnectionError::SessionOver),
             (_, false) => {
                 let protocol = call.session.listener.config.protocol.name();
                 let why =
-                    format!("{api} came before a login: the client needs security.protocol={protocol}, and a user");
+                    format!("received {api} before authentication: the client needs security.protocol={protocol} and credentials");
                 return Err(ConnectionError::Refused(why));
             }
         })
@@ -82,10 +82,9 @@ impl SignIn {
         call.reply(&SaslHandshakeResponse { error_code: ErrorCode::NONE, mechanisms })
     }
 
-    /// Takes the next message of the exchange that [is under way](SignIn::is_under_way). After an error, the caller closes
-    /// the connection.
+    /// Processes the client's next message in the SASL exchange that [is in progress](SignIn::is_under_way). If the response has an error, the caller closes the connection.
     pub(super) async fn step(&mut self, call: &Call, message: &[u8]) -> SaslAuthenticateResponse {
-        let (exchange, began) = (self.exchange.take().expect("an exchange is under way"), Instant::now());
+        let (exchange, began) = (self.exchange.take().expect("a SASL exchange is in progress"), Instant::now());
         let (context, mechanism) = (&call.context, exchange.mechanism().name());
         let stored = |user: &str, hash: ScramHash| {
             context.controller.read(|controller| controller.access().users.get(user)?.get(&hash).cloned())
@@ -94,6 +93,7 @@ impl SignIn {
             Setting { security: &context.security, stored: &stored, address: call.peer.ip(), now: context.clock.now() };
         let is_noted = exchange.refusal().is_some();
         let step = timeout(SIGN_IN_TIME_MAX / 2, exchange.step(setting, message)).await;
+
         let said = |text: String| SaslAuthenticateResponse {
             auth_bytes: text.into(),
             error_message: Some("".into()),
@@ -114,12 +114,14 @@ impl SignIn {
             },
             Err(failure) => failure,
         };
+
         if !is_noted {
             note_failure(call, &failure, mechanism);
         }
-        // Requests that the client has sent ahead must not count as those of its last session.
+        // Expire the previous session now, so that pipelined requests are not served under it.
         self.ends = Some(began);
         sleep_until(began + FAILURE_DELAY).await;
+
         let during = if self.principal.is_some() { "re-authentication" } else { "authentication" };
         let generic = || {
             format!("Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}")
@@ -132,7 +134,7 @@ impl SignIn {
         }
     }
 
-    /// Returns for how many milliseconds the session lasts; 0: as long as the connection.
+    /// Starts the authenticated session. Returns its lifetime in milliseconds, or 0 if it lasts as long as the connection.
     fn begin_session(&mut self, call: &Call, login: Login, mechanism: &str) -> Result<i64, Failure> {
         let (security, principal) = (&call.context.security, login.principal);
         if let Some(before) = self.principal.as_ref().filter(|before| **before != principal) {
@@ -143,6 +145,7 @@ impl SignIn {
                 ..Failure::new("it has signed in again as another user").telling(&told)
             });
         }
+
         let left = login.ends.map(|ends| ends.0.saturating_sub(call.context.clock.now().0).max(1).unsigned_abs());
         let lifetime = left.map(Duration::from_millis).into_iter().chain(security.session_max).min();
         self.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
@@ -151,7 +154,8 @@ impl SignIn {
             audit.record(Event { principal: principal.name(), detail: mechanism, ..call.event("login", true) }, false);
         }
         self.principal = Some(principal);
-        // Version 0 has no such field.
+
+        // SaslAuthenticate v0 has no session lifetime field.
         let told = lifetime.filter(|_| call.version() > 0);
         Ok(told.map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX)))
     }
@@ -166,6 +170,6 @@ fn note_failure(call: &Call, failure: &Failure, mechanism: &str) {
     }
     if context.incompatible.is_due(call.peer.ip(), detail.clone(), Instant::now()) {
         let user = failure.user.as_deref().unwrap_or_default();
-        tracing::warn!(peer = %call.peer, ?user, why = detail, "refused a login (said once an hour for each client)");
+        tracing::warn!(peer = %call.peer, ?user, why = detail, "authentication failed (logged once per hour per client)");
     }
 }

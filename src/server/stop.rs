@@ -1,12 +1,11 @@
-//! Tells all connections that the broker stops.
+//! Signals broker shutdown to all connections.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-/// Whether the broker stops. Unlike a watch channel, it wakes tasks in the order in which they came, so that a
-/// simulation follows from its seed.
+/// A shutdown signal. Unlike a watch channel, it wakes tasks in FIFO order, which keeps the simulation deterministic.
 #[derive(Debug, Default)]
 pub struct Stop {
     begun: AtomicBool,
@@ -20,15 +19,15 @@ impl Stop {
         self.told.notify_waiters();
     }
 
-    /// Whether the broker stops.
+    /// Returns whether shutdown has begun.
     pub fn has_begun(&self) -> bool {
         self.begun.load(Ordering::SeqCst)
     }
 
-    /// Waits until the broker stops.
+    /// Waits until shutdown begins.
     pub async fn wait(&self) {
         let mut told = pin!(self.told.notified());
-        // Registers before it looks at the flag, so that no stop is missed.
+        // Register for the notification before checking the flag, so that a concurrent shutdown is not missed.
         told.as_mut().enable();
         if !self.has_begun() {
             told.await;

@@ -1,4 +1,4 @@
-//! What the handlers for users, ACLs and quotas share: how a change is made, and ACLs on the wire.
+//! Shared code for the user, ACL and quota handlers: committing changes and decoding ACL filters.
 
 use super::alter::{Refused, change_failed, denied};
 use crate::controller::handle::ChangeError;
@@ -11,10 +11,10 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_acls::DeleteAclsFilter;
 use crate::server::call::Call;
 
-/// The most changes of one request (Kafka's limit), and their bytes, which must fit a call to the controller's leader.
+/// The maximum number of changes per request (Kafka's limit). Their encoded size is also limited, because they must fit in one RPC to the controller leader.
 pub(super) const CHANGES_MAX: usize = 10_000;
 const ENTRY_BYTES_MAX: usize = 3 << 20;
-/// In a filter, the code for any value, and that for all patterns that fit a name.
+/// The wire codes for the ACL filter values `ANY` (any value) and `MATCH` (every pattern that matches a name).
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
@@ -26,15 +26,15 @@ pub(super) fn too_many(what: &str, limit: usize) -> Refused {
     (ErrorCode::POLICY_VIOLATION, format!("There can be at most {limit} {what}."))
 }
 
-/// Refuses a name that is too long, or that would garble what tools print.
+/// Rejects a name that is too long or contains control characters, which would garble the output of tools.
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(format!("A name may have {NAME_BYTES_MAX} bytes, not {}", name.len()));
+        return Err(format!("A name may be at most {NAME_BYTES_MAX} bytes long, not {}", name.len()));
     }
     if name.contains(char::is_control) { Err(format!("{name:?} has a control character")) } else { Ok(()) }
 }
 
-/// Checks that ACLs have a use here, and that the client may do this with the cluster.
+/// Checks that security is enabled on this broker and that the client may perform `operation` on the cluster.
 pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), Refused> {
     if !call.is_enforced && !call.context.security.is_configured {
         let why = "This broker has no authorizer: every client may do everything.";
@@ -43,39 +43,41 @@ pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), Re
     call.check_cluster(operation).map_err(denied)
 }
 
-/// Decides on the newest state, commits the changes, and waits until every broker that is heard has them.
+/// Runs `decide` on the latest controller state, commits the resulting changes and waits until every reachable broker has applied them.
 pub(super) async fn change<T>(
     call: &Call,
     decide: impl Fn(&Access) -> Result<(Vec<Change>, T), Refused>,
 ) -> Result<T, Refused> {
     let decide = |controller: &Controller| {
         if controller.level() < Level::SECURITY {
-            let why = "This cluster has no users, ACLs and quotas before `ottla cluster upgrade` is run.";
+            let why = "Users, ACLs and quotas need a newer cluster version: run `ottla cluster upgrade`.";
             return Err((ErrorCode::UNSUPPORTED_VERSION, why.to_owned()));
         }
         let (changes, value) = decide(controller.access())?;
         let records: Vec<Record> = changes.iter().cloned().map(Record::Access).collect();
         if records.len() > CHANGES_MAX || encode_entry(&records).len() > ENTRY_BYTES_MAX {
-            let why = format!("One request makes at most {CHANGES_MAX} changes, of {ENTRY_BYTES_MAX} bytes together.");
+            let why = format!("A request may make at most {CHANGES_MAX} changes, totaling at most {ENTRY_BYTES_MAX} bytes.");
             return Err((ErrorCode::POLICY_VIOLATION, why));
         }
         Ok((records, (changes, value)))
     };
+
     let made = call.context.controller.change(decide).await;
     if matches!(made, Err(ChangeError::Unavailable(_))) {
         call.audit_change("the outcome is not known: the controller has not answered");
     }
     let (changes, value) = made.map_err(change_failed)?;
     changes.iter().for_each(|change| call.audit_change(change));
+
     match call.context.controller.await_everywhere().await {
         Ok(()) => Ok(value),
         Err(broker) => {
-            Err((ErrorCode::REQUEST_TIMED_OUT, format!("The change is made, but broker {broker} lacks it yet.")))
+            Err((ErrorCode::REQUEST_TIMED_OUT, format!("The change is committed, but broker {broker} has not applied it yet.")))
         }
     }
 }
 
-/// Reads a filter, of DescribeAcls too.
+/// Decodes the ACL filter of a DeleteAcls or DescribeAcls request.
 pub(super) fn filter(wire: &DeleteAclsFilter) -> Result<AclFilter, Refused> {
     fn any_or<T>(code: i8, of: fn(i8) -> Option<T>, unknown: &str) -> Result<Option<T>, Refused> {
         if code == ANY { Ok(None) } else { of(code).map(Some).ok_or_else(|| invalid(unknown)) }

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: makes the partition that stores a group's offsets part of a transaction.
+//! AddOffsetsToTxn: adds the partition that stores a group's offsets to a transaction.
 
 use super::coordinator_topics;
 use crate::ids::ProducerIdentity;
@@ -10,7 +10,7 @@ use crate::protocol::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddO
 use crate::server::call::Call;
 use crate::server::error;
 
-/// The first version whose clients know `PRODUCER_FENCED`.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 2;
 
 /// Handles one AddOffsetsToTxn request.
@@ -22,7 +22,7 @@ pub async fn handle(call: &Call, request: AddOffsetsToTxnRequest) -> AddOffsetsT
 async fn add(call: &Call, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
     call.check_transaction(Operation::Write, &request.transactional_id)?;
     call.check_group(Operation::Read, &request.group_id)?;
-    // A producer looks for the group's coordinator only after this request.
+    // The offsets topic may not exist yet, because a producer looks up the group coordinator only after this request.
     coordinator_topics::create(call, OFFSETS_TOPIC).await?;
     let partitions = partition_of_group(call, &request.group_id).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     let producer = ProducerIdentity::new(request.producer_id, request.producer_epoch);
@@ -30,7 +30,7 @@ async fn add(call: &Call, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorC
     call.context.transactions.join_here(&request.transactional_id, join).await.map(drop)
 }
 
-/// The partition that stores a group's offsets, as part of a transaction.
+/// Returns the `__consumer_offsets` partition of `group`, as a partition set that can be added to a transaction.
 pub(super) fn partition_of_group(call: &Call, group: &str) -> Option<Partitions> {
     let id = call.context.controller.read(|controller| controller.coordinator_of(OFFSETS_TOPIC, group))?;
     let mut partitions = Partitions::default();

@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn: makes all of a request's partitions part of a transaction, or none.
+//! AddPartitionsToTxn: adds partitions to a transaction. Either all partitions are added or none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,9 @@ use crate::protocol::value::Text;
 use crate::server::call::Call;
 use crate::server::error;
 
-/// The first version whose clients know `PRODUCER_FENCED`.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 2;
-/// The first version with several transactions, which Kafka's brokers send each other.
+/// The first version that batches several transactions. In Kafka, only brokers send these versions.
 const BATCHED_FROM: i16 = 4;
 
 /// Handles one AddPartitionsToTxn request.
@@ -50,6 +50,7 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
         named.entry(&topic.name).or_default().extend(&topic.partitions);
     }
     let allowed = authorize(call, &asked.transactional_id, named.keys().copied());
+
     let look_up = || {
         let topics = named.iter().zip(&allowed).flat_map(|((name, indexes), allowed)| {
             indexes.iter().map(move |index| Ok((allowed.and_then(|()| find(call, name, *index))?, *name)))
@@ -57,11 +58,12 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
         topics.collect::<Vec<Result<_, ErrorCode>>>()
     };
     let mut found = look_up();
-    // A topic may be new to this broker.
+    // This broker may not know a newly created topic yet, so catch up with the controller and retry.
     if found.iter().any(Result::is_err) && call.context.controller.catch_up().await {
         found = look_up();
     }
-    // The last of `allowed` refuses a request without partitions, too.
+
+    // The last element of `allowed` is the transactional id check, which also rejects a request without partitions.
     let lacking = if found.iter().all(Result::is_ok) && allowed.iter().all(Result::is_ok) {
         let mut partitions = Partitions::default();
         found.iter().flatten().for_each(|(id, name)| partitions.insert(*id, name));
@@ -75,6 +77,7 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
     } else {
         Err(ErrorCode::OPERATION_NOT_ATTEMPTED)
     };
+
     let mut codes = found.into_iter().map(|found| match (found, &lacking) {
         (Err(code), _) | (_, &Err(code)) => error::fenced(code, call.version() >= FENCED_FROM),
         (Ok((id, _)), Ok(lacking)) if lacking.contains(&id) => ErrorCode::TRANSACTION_ABORTABLE,
@@ -91,9 +94,9 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
     topics.collect()
 }
 
-/// Whether the client may write to each topic in this transaction; at last, whether it may use the transaction at all.
+/// Returns the authorization result for writing to each topic, followed by the result for the transactional id itself.
 fn authorize<'a>(call: &Call, id: &str, topics: impl Iterator<Item = &'a Text>) -> Vec<Result<(), ErrorCode>> {
-    // A request of the later versions was checked as a whole.
+    // Batched requests (v4 and later) were already authorized with `ClusterAction`.
     let is_checked = call.version() >= BATCHED_FROM;
     let whole = if is_checked { Ok(()) } else { call.check_transaction(Operation::Write, id) };
     let of_topic = |name: &Text| if is_checked { Ok(()) } else { call.check_topic(Operation::Write, name) };
@@ -101,7 +104,7 @@ fn authorize<'a>(call: &Call, id: &str, topics: impl Iterator<Item = &'a Text>) 
 }
 
 fn find(call: &Call, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {
-    // No other internal topic takes markers, and only Kafka's brokers name that of the offsets.
+    // `__consumer_offsets` is the only internal topic that accepts transaction markers, and only brokers (v4 and later) may add it directly.
     if is_internal(topic) && (topic != OFFSETS_TOPIC || call.version() < BATCHED_FROM) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }

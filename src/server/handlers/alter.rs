@@ -1,4 +1,4 @@
-//! What AlterConfigs and IncrementalAlterConfigs share, and how clients are told that the controller refused a change.
+//! Shared code for AlterConfigs and IncrementalAlterConfigs, and the conversion of controller rejections into error responses.
 
 use std::collections::BTreeSet;
 
@@ -14,17 +14,17 @@ use crate::server::error;
 const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 
-/// Why something was refused: the code, and the reason for people.
+/// An error code and a human-readable error message.
 pub(super) type Refused = (ErrorCode, String);
 /// The outcome of the changes to one resource.
 pub(super) type Outcome = Result<(), Refused>;
 
-/// Returns what a client is told of a refused change.
+/// Converts a controller rejection into an error code and message.
 pub(super) fn refused(refusal: Refusal) -> Refused {
     (error::controller(refusal.kind), refusal.message)
 }
 
-/// Returns what a client is told that lacks a right, or is over its quota; in Kafka's words, which clients show.
+/// Pairs an authorization or quota error code with its message. The messages match Kafka's, because clients display them.
 pub(super) fn denied(code: ErrorCode) -> Refused {
     let why = match code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
@@ -36,23 +36,22 @@ pub(super) fn denied(code: ErrorCode) -> Refused {
     (code, why.to_owned())
 }
 
-/// Checks an operation on the configs of a topic, or else of brokers.
+/// Authorizes a config operation: against the topic for a topic resource, and against the cluster otherwise.
 pub(super) fn check_configs(call: &Call, operation: Operation, resource_type: i8, name: &str) -> Outcome {
     if resource_type == TOPIC { call.check_topic(operation, name) } else { call.check_cluster(operation) }
         .map_err(denied)
 }
 
-/// Returns what a client is told of a failed change.
+/// Converts a failed controller change into an error code and message.
 pub(super) fn change_failed(failure: ChangeError<Refused>) -> Refused {
     match failure {
         ChangeError::Refused(refused) => refused,
-        // Clients retry after this code, here or at another broker.
+        // Clients retry on `NOT_CONTROLLER`, either on this broker or on another one.
         ChangeError::Unavailable(unavailable) => (ErrorCode::NOT_CONTROLLER, unavailable.to_string()),
     }
 }
 
-/// Alters the resources of a request one after the other, unless one is named more than once. Returns the type and name
-/// of each, and what the client is told.
+/// Alters each resource of a request in order, and rejects resources that are listed more than once. Returns each resource's type and name with its error code and message.
 pub(super) async fn each<R, F: Future<Output = Outcome>>(
     call: &Call,
     resources: Vec<R>,
@@ -72,7 +71,7 @@ pub(super) async fn each<R, F: Future<Output = Outcome>>(
     altered
 }
 
-/// Splits the parts of a request into those that go on, and those that are refused.
+/// Splits the items of a request into those that pass `check` and those that `check` rejects.
 pub(super) fn admit<T: Clone>(parts: &[T], check: impl Fn(&T) -> Outcome) -> (Vec<T>, Vec<(T, Refused)>) {
     let (mut admitted, mut refusals) = (Vec::new(), Vec::new());
     for part in parts {
@@ -84,26 +83,26 @@ pub(super) fn admit<T: Clone>(parts: &[T], check: impl Fn(&T) -> Outcome) -> (Ve
     (admitted, refusals)
 }
 
-/// Returns the resources that are named more than once.
+/// Returns the resources that are listed more than once.
 fn repeated(named: &[(i8, Text)]) -> BTreeSet<(i8, Text)> {
     let mut seen = BTreeSet::new();
     named.iter().filter(|resource| !seen.insert(*resource)).cloned().collect()
 }
 
-/// Returns code and message, and counts errors.
+/// Converts an outcome into an error code and message, and records any error in the metrics.
 pub(super) fn into_result(call: &Call, outcome: Outcome) -> (ErrorCode, Option<Text>) {
     match outcome {
         Ok(()) => (ErrorCode::NONE, None),
         Err((code, mut message)) => {
             call.context.metrics.error(call.header.api.key(), code.0);
-            // It may repeat the client's names, and has to fit a string of the oldest versions.
+            // The message may quote names from the request, so truncate it to fit the string type of the oldest API versions.
             message.truncate(message.floor_char_boundary(16 << 10));
             (code, Some(message.into()))
         }
     }
 }
 
-/// Checks that no entry is named twice, and that none lacks a value that it needs (`nulls`).
+/// Rejects duplicate config keys, and the keys in `nulls`, which need a value but have none.
 pub(super) fn check_names<'a>(names: &[&str], nulls: impl Iterator<Item = &'a str>) -> Outcome {
     let distinct: BTreeSet<_> = names.iter().collect();
     if distinct.len() < names.len() {
@@ -116,9 +115,9 @@ pub(super) fn check_names<'a>(names: &[&str], nulls: impl Iterator<Item = &'a st
     }
 }
 
-/// Checks that a resource is of a kind that has configs here, and that the client may change them. As in Kafka, a
-/// broker must be this one. Only `DRAIN` can be set on others: the controller keeps it, and a broker that is
-/// down can be drained too.
+/// Checks that the resource type has configs and that the client is authorized to alter them.
+///
+/// As in Kafka, a broker resource must refer to this broker. The exception is `DRAIN`, which can be set for any broker because the controller stores it. This lets an operator drain a broker that is down.
 pub(super) fn check_resource(call: &Call, resource_type: i8, name: &str, configs: &[&str]) -> Outcome {
     let invalid = |message: String| Err((ErrorCode::INVALID_REQUEST, message));
     let me = call.context.broker.0;
@@ -132,12 +131,13 @@ pub(super) fn check_resource(call: &Call, resource_type: i8, name: &str, configs
         (other, _) => invalid(format!("Unknown resource type {other}")),
     };
     checked.and_then(|()| check_configs(call, Operation::AlterConfigs, resource_type, name))?;
-    // Draining moves replicas, and so takes the right that a reassignment takes.
+
+    // Draining reassigns replicas, so it needs the same permission as a reassignment.
     let drains = resource_type == BROKER && configs.contains(&DRAIN);
     if drains { check_configs(call, Operation::Alter, resource_type, name) } else { Ok(()) }
 }
 
-/// Changes a resource's configs, or only checks the change.
+/// Changes a resource's configs, or only validates the change if `validate_only` is set.
 pub(super) async fn change(
     call: &Call,
     (resource_type, name): (i8, &str),
@@ -150,8 +150,9 @@ pub(super) async fn change(
         let records = if validate_only { Vec::new() } else { records };
         Ok((records.clone(), records))
     });
+
     let of = if resource_type == TOPIC { "topic" } else { "broker" };
-    // Only configs that the broker knows get here, and none of those is secret.
+    // Values are safe to write to the audit log: only known configs get this far, and none of them is secret.
     for record in changed.await.map_err(change_failed)? {
         match record {
             Record::ConfigSet { name: key, value, .. } => {

@@ -1,4 +1,4 @@
-//! AlterClientQuotas: sets and removes quotas (KIP-546). All changes of an entity are made, or none.
+//! AlterClientQuotas: sets and removes quotas (KIP-546). The changes to one entity are applied atomically.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ type Wanted = Result<(Entity, Vec<(Quota, Option<Rate>)>), Refused>;
 /// Handles one AlterClientQuotas request.
 pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let outcomes = alter(call, &request).await.unwrap_or_else(|why| vec![Err(why); request.entries.len()]);
-    // An entity that is named twice is answered once.
+    // Return only one result for an entity that is listed more than once.
     let mut seen = BTreeSet::new();
     let part = |part: &EntityData| (part.entity_type.clone(), part.entity_name.clone());
     let is_first = |(entry, _): &(AlterClientQuotasEntry, Outcome)| {
@@ -37,6 +37,7 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
     for one in wanted.iter_mut().filter(|one| one.as_ref().is_ok_and(|(entity, _)| counts[entity] > 1)) {
         *one = Err(invalid("Ignoring duplicate entity"));
     }
+
     let decide = |access: &Access| {
         let (known, mut changes) = (&access.quotas, Vec::new());
         for (entity, rates) in wanted.iter().flatten().filter(|_| !request.validate_only) {
@@ -54,7 +55,7 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
     Ok(wanted.into_iter().map(|one| one.and(made.clone())).collect())
 }
 
-/// Quotas to set, or to remove.
+/// The quota changes for one entity. A rate of `None` removes the quota.
 type Rates = Vec<(Quota, Option<Rate>)>;
 
 fn read(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String> {

@@ -1,4 +1,4 @@
-//! AlterConfigs: replaces a configuration as a whole. Kept for old clients; newer ones change single entries.
+//! AlterConfigs: replaces a resource's entire configuration. Supported for old clients; newer clients use IncrementalAlterConfigs.
 
 use super::alter::{self, Outcome};
 use crate::machine::controller::Controller;

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments: moves replicas of partitions to other brokers, or cancels such moves (KIP-455).
+//! AlterPartitionReassignments: starts or cancels partition reassignments (KIP-455).
 
 use super::alter::{self, Refused, change_failed, denied, refused};
 use crate::ids::BrokerId;
@@ -12,9 +12,9 @@ use crate::protocol::messages::alter_partition_reassignments::{
 use crate::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use crate::server::call::Call;
 
-/// Handles one AlterPartitionReassignments request. The answer comes when the moves have begun, not when they are over.
+/// Handles one AlterPartitionReassignments request. Responds once the reassignments have started, without waiting for them to complete.
 pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse {
-    // Version 0 has no such field. Its default is Kafka's.
+    // Version 0 does not have this field, so it gets Kafka's default.
     let may_resize = request.allow_replication_factor_change;
     let empty = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: may_resize,
@@ -31,13 +31,14 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
         };
     }
     if request.topics.is_empty() {
-        // Only here does Kafka send an empty message and not null.
+        // Kafka returns an empty error message instead of null in this one case.
         return AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: true,
             error_message: Some("".into()),
             ..empty
         };
     }
+
     let wanted: Vec<ReassignmentRequest> = request.topics.iter().flat_map(wanted).collect();
     let decide = |controller: &Controller| {
         let decided = controller.decide_reassign(&wanted, may_resize);
@@ -52,6 +53,7 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
             return AlterPartitionReassignmentsResponse { error_code, error_message: Some(why.into()), ..empty };
         }
     };
+
     for (ReassignmentRequest { topic, partition, brokers }, _) in wanted.iter().zip(&decided).filter(|it| it.1.is_ok())
     {
         call.audit_change(format_args!("replicas of {topic}-{partition}: {brokers:?}"));

@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs (KIP-113). A broker has one data directory, so a replica is in it already or cannot move.
+//! AlterReplicaLogDirs (KIP-113). A broker has only one data directory, so this API never moves a replica: any other target directory is an error.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::server::context::Context;
 /// Handles one AlterReplicaLogDirs request.
 pub async fn handle(call: &Call, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
     let authorized = call.check_cluster(Operation::Alter);
-    // As in Kafka, the last directory counts for a partition that is named twice.
+    // As in Kafka, the last directory wins if a partition is listed more than once.
     let mut topics: BTreeMap<Text, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
     for directory in request.dirs {
         let is_ours = Path::new(&*directory.path) == Path::new(&call.context.data_dir);

@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials: sets and removes passwords (KIP-554). Sessions of a removed user go on until they end.
+//! AlterUserScramCredentials: sets and removes passwords (KIP-554). Removing a user does not end that user's existing sessions.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::protocol::value::Text;
 use crate::security::scram;
 use crate::server::call::Call;
 
-/// A user's new credential; `None` removes it.
+/// The requested change to a user's credential. `None` deletes the credential.
 type Wanted = Result<(ScramHash, Option<Credential>), Refused>;
 
 /// Handles one AlterUserScramCredentials request.
@@ -29,6 +29,7 @@ pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> A
         let one = wanted.remove(user).map_or(one, |first| first.and(Err((twice.0, twice.1.to_owned()))));
         wanted.insert(user, one);
     }
+
     let outcomes = match allowed {
         Ok(()) => access::change(call, |access| Ok(decide(access, &wanted))).await,
         Err(why) => Err(why),
@@ -60,7 +61,7 @@ fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> Wanted {
         many if many > *Credential::ITERATIONS.end() => "Too many iterations",
         _ if wire.salt.len() > NAME_BYTES_MAX => "The salt is too long",
         _ if call.context.security.has_password_of(&wire.name) => {
-            "This user has the password in security.admin_password"
+            "This user's password is set by security.admin_password"
         }
         _ => return Ok((hash, Some(scram::credential(hash, &wire.salted_password, &wire.salt, iterations)))),
     }))

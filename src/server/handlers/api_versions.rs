@@ -1,4 +1,4 @@
-//! ApiVersions: the APIs of this broker, and the cluster's features. Any client can ask, in any version.
+//! ApiVersions: reports the supported APIs and the cluster's features. Needs no authentication, and responds even if the request version is unsupported.
 
 use crate::machine::controller::{Controller, Level};
 use crate::protocol::api::ApiKey;
@@ -7,19 +7,19 @@ use crate::protocol::messages::api_versions::{ApiVersion, FinalizedFeatureKey, S
 use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::server::call::Call;
 
-/// The first version in which the client names its software (KIP-511).
+/// The first version in which the client sends its software name and version (KIP-511).
 const SOFTWARE_FROM: i16 = 3;
 
-/// The first version whose clients accept 0 as a feature's lowest level (KAFKA-17492).
+/// The first version whose clients accept 0 as a feature's minimum level (KAFKA-17492).
 const LEVEL_ZERO_FROM: i16 = 4;
 
-/// The feature that stands for the cluster's level.
+/// The name of the feature that holds the cluster version.
 pub const LEVEL_FEATURE: &str = "ottla.version";
 
-/// The feature that tells clients which protocol of transactions to use (KIP-890).
+/// The name of the feature that selects the transaction protocol for clients (KIP-890).
 pub(super) const TRANSACTION_FEATURE: &str = "transaction.version";
 
-/// A feature of the cluster (KIP-584): the levels that this broker supports, and the present one.
+/// A cluster feature (KIP-584), with the range of levels that this broker supports and the finalized level.
 pub(super) struct Feature {
     pub(super) name: &'static str,
     lowest: i16,
@@ -27,14 +27,13 @@ pub(super) struct Feature {
     pub(super) now: i16,
 }
 
-/// Returns the features of Kafka 4.4 that this broker has, and the cluster's level. It lacks what the others turn on:
-/// share and streams groups.
+/// Returns the supported Kafka 4.4 features and the cluster version feature. Kafka's other features enable share groups and streams groups, which Ottla does not implement.
 pub(super) fn features(level: Level, transaction_version: i16) -> [Feature; 4] {
     let number = |level: Level| i16::try_from(level.0).unwrap_or(i16::MAX);
     [
-        // The consumer protocol of groups (KIP-848).
+        // Enables the consumer group protocol (KIP-848).
         Feature { name: "group.version", lowest: 0, highest: 1, now: 1 },
-        // Clients take this for the cluster's version: 4.4.
+        // Clients infer the Kafka release from this feature. Level 33 corresponds to Kafka 4.4.
         Feature { name: "metadata.version", lowest: 7, highest: 33, now: 33 },
         Feature {
             name: LEVEL_FEATURE,
@@ -51,8 +50,7 @@ pub(super) fn features(level: Level, transaction_version: i16) -> [Feature; 4] {
     ]
 }
 
-/// Returns a number that grows with each change of a level. Clients believe the broker with the highest one, and none
-/// below 0. The first released version says 1.
+/// Returns the finalized features epoch, which increases with the cluster version. Clients trust the broker with the highest epoch and ignore negative epochs. The first Ottla release reports 1.
 fn features_epoch(level: Level) -> i64 {
     1 + i64::from(level.0)
 }
@@ -66,6 +64,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     if let Err(error_code) = check_destination(call, &request) {
         return ApiVersionsResponse { error_code, ..Default::default() };
     }
+
     let api_keys = ApiKey::advertised().map(|(api, versions)| row(api, *versions.start(), *versions.end()));
     let level = call.context.controller.read(Controller::level);
     let features = features(level, call.context.transaction_rules.version);
@@ -79,7 +78,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     }
 }
 
-/// Checks that a client has reached the broker that it meant, if it says which (KIP-1242).
+/// Checks that the client has reached the intended cluster and broker, if the request specifies them (KIP-1242).
 fn check_destination(call: &Call, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
     match (request.cluster_id.as_deref(), request.node_id) {
         (None, -1) => Ok(()),
@@ -98,7 +97,7 @@ fn finalized(feature: &Feature) -> FinalizedFeatureKey {
     FinalizedFeatureKey { name: feature.name.into(), max_version_level: level, min_version_level: level }
 }
 
-/// Returns the answer to an unsupported version. It is sent in version 0 and names those to ask again in (KIP-511).
+/// Returns the response to an ApiVersions request with an unsupported version. The response is encoded as version 0 and lists the versions that the client can retry with (KIP-511).
 #[must_use]
 pub fn unsupported() -> ApiVersionsResponse {
     let versions = &ApiKey::ApiVersions.spec().versions;
@@ -113,7 +112,7 @@ fn row(api: ApiKey, min_version: i16, max_version: i16) -> ApiVersion {
     ApiVersion { api_key: api.key(), min_version, max_version }
 }
 
-/// Whether a name is letters and digits, with dashes and dots between them.
+/// Returns whether `name` is a valid client software name: letters and digits, with dashes and dots allowed in between.
 fn is_software_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     match name.as_bytes() {

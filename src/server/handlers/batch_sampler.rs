@@ -1,18 +1,17 @@
-//! Chooses the compressed batches of a connection whose records are checked.
+//! Selects which of a connection's compressed batches have their records validated.
 //!
-//! To unpack all would take a third to a half more CPU. A client's library makes all its batches alike: the first ones
-//! of a connection show whether it makes them right, and a few later ones whether it still does.
+//! Decompressing every batch would cost 33% to 50% more CPU. A client library encodes all its batches the same way, so the broker validates the first batches of a connection and a sample of the later ones.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
 use crate::protocol::compression::Compression;
 
-/// So many batches of each codec are checked at a connection's beginning.
+/// The number of batches per codec that are always validated at the start of a connection.
 const FIRST: u32 = 16;
-/// Of the later batches, one in so many is checked.
+/// The sampling interval: after the first batches, one in this many is validated.
 const ONE_IN: u32 = 64;
 
-/// The compressed batches of one connection.
+/// The sampling state for one connection's compressed batches.
 #[derive(Debug, Default)]
 pub struct BatchSampler {
     batches: [AtomicU32; Compression::ALL.len()],
@@ -20,13 +19,13 @@ pub struct BatchSampler {
 }
 
 impl BatchSampler {
-    /// Counts a batch, and returns whether its records are to be checked.
+    /// Counts a batch and returns whether its records should be validated.
     pub fn take(&self, codec: Compression) -> bool {
         let before = self.batches[codec as usize].fetch_add(1, Relaxed);
         before < FIRST || before.is_multiple_of(ONE_IN) || self.was_wrong.load(Relaxed)
     }
 
-    /// Notes that a batch was not as its header says: from now on all batches of the connection are checked.
+    /// Turns off sampling after a batch did not match its header. All later batches on the connection are validated.
     pub fn distrust(&self) {
         self.was_wrong.store(true, Relaxed);
     }
@@ -42,7 +41,7 @@ mod tests {
         let taken = |codec, count: u32| (0..count).filter(|_| samples.take(codec)).count();
         assert_eq!(taken(Compression::Zstd, FIRST), 16);
         assert_eq!(taken(Compression::Zstd, 64 * ONE_IN - FIRST), 63);
-        assert_eq!(taken(Compression::Lz4, FIRST), 16, "each codec has a beginning of its own");
+        assert_eq!(taken(Compression::Lz4, FIRST), 16, "each codec is counted separately");
         samples.distrust();
         assert_eq!(taken(Compression::Zstd, 100), 100);
     }

@@ -1,5 +1,4 @@
-//! Two names among a topic's configs that store nothing. With them an operator asks a broker about the compaction of
-//! the partitions that it leads, and for a cleaning. Kafka's protocol has no request for either.
+//! Two virtual topic configs that let an operator query the compaction status of the partitions that a broker leads and trigger a compaction pass. The Kafka protocol has no API for either. These configs are never stored.
 
 use std::sync::Arc;
 
@@ -13,12 +12,12 @@ pub use crate::replica::CompactionStatus;
 use crate::replica::Replica;
 use crate::server::context::Context;
 
-/// DescribeConfigs answers this key with `<key>.<partition>` for each partition: its [`CompactionStatus`] as JSON.
+/// The config key for the compaction status. DescribeConfigs returns one `<key>.<partition>` entry per partition, with its [`CompactionStatus`] as JSON.
 pub const STATUS: &str = "ottla.compaction";
-/// IncrementalAlterConfigs sets this key to `now` for a cleaning.
+/// The config key that triggers a compaction pass when IncrementalAlterConfigs sets it to `now`.
 pub const COMPACT: &str = "ottla.compact";
 
-/// The replicas of a topic on this broker; `None` if there is no such topic.
+/// Returns this broker's replicas of a topic, or `None` if the topic does not exist.
 fn replicas(context: &Context, topic: &str) -> Option<Vec<Arc<Replica>>> {
     let (topic, count) =
         context.controller.read(|controller| controller.topic(topic).map(|it| (it.id, it.partitions.len())))?;
@@ -42,11 +41,11 @@ pub(super) fn request_cleaning(context: &Context, topic: &str, validate_only: bo
     let unknown = || (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("The topic '{topic}' does not exist."));
     let replicas = replicas(context, topic).ok_or_else(unknown)?;
     let refusal = if replicas.iter().any(|replica| replica.coordinates()) {
-        "Its coordinators keep the last values in checkpoints: it needs no compaction."
+        "This topic needs no compaction: its coordinators store the latest values in checkpoints."
     } else if replicas.iter().any(|replica| !replica.config().compact) {
-        "Its cleanup.policy lacks compact."
+        "The topic's cleanup.policy does not include compact."
     } else if context.controller.read(Controller::level) < Level::COMPACTION {
-        "The cluster's level is too low for compaction: run `ottla cluster upgrade`."
+        "The cluster version is too low for compaction: run `ottla cluster upgrade`."
     } else {
         replicas.iter().filter(|it| !validate_only && it.group().term().is_some()).for_each(|it| it.request_cleaning());
         return Ok(());

@@ -15,7 +15,7 @@ use crate::server::call::Call;
 pub async fn handle(call: &Call, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
     let mut groups = Vec::with_capacity(request.group_ids.len());
     let mut seen = HashSet::new();
-    // A group that is named twice is answered once: an answer may be large.
+    // Describe each group only once even if it is listed repeatedly, because a description can be large.
     for id in request.group_ids.iter().filter(|id| seen.insert(*id)) {
         let mut described = describe(call, id).await;
         if request.include_authorized_operations && !described.error_code.is_error() {
@@ -40,6 +40,7 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
     if id.is_empty() {
         return failed(ErrorCode::INVALID_GROUP_ID);
     }
+
     let group_id = id.detached();
     let asked = group::ask(call, id, false, move |turn, ticket| {
         let described = turn.shard.describe_consumers(&group_id);
@@ -55,7 +56,7 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
             ),
             ..failed(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
         },
-        Ok(other) => panic!("a describe was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to ConsumerGroupDescribe: {other:?}"),
         Err(code) => failed(code),
     }
 }

@@ -15,7 +15,7 @@ use crate::protocol::value::Text;
 use crate::server::call::Call;
 use crate::server::memory::MemoryPermit;
 
-/// The first version in which a member must choose its id itself (KIP-1082).
+/// The first version in which a member must generate its own member id (KIP-1082).
 const MUST_HAVE_ID_FROM: i16 = 1;
 
 /// Handles one ConsumerGroupHeartbeat request.
@@ -31,20 +31,22 @@ pub async fn handle(
     }
     let names = [Some(&request.member_id), request.instance_id.as_ref(), request.rack_id.as_ref()];
     if names.into_iter().flatten().any(|name| name.len() > group::NAME_BYTES_MAX) {
-        let message = format!("MemberId, InstanceId and RackId may have {} bytes.", group::NAME_BYTES_MAX);
+        let message = format!("MemberId, InstanceId and RackId may be at most {} bytes long.", group::NAME_BYTES_MAX);
         return refused(ErrorCode::INVALID_REQUEST, Some(message));
     }
+
     let id = request.group_id.detached();
     let group_id = id.clone();
     let must_have_id = call.version() >= MUST_HAVE_ID_FROM;
     let new_id = group::consumer_id(group::new_uuid(call));
     let mut heartbeat = heartbeat(call, request);
-    // Compiled here, where no other request has to wait for it.
+    // Compile the regex here rather than in the coordinator, where it would delay other requests.
     match heartbeat.regex.as_deref().filter(|regex| !regex.is_empty()).map(compile).transpose() {
         Ok(compiled) => heartbeat.compiled = compiled,
         Err(refusal) => return refused(refusal.code, Some(refusal.message)),
     }
-    // The frame is freed by now. Copies count as memory until the coordinator has decided.
+
+    // The frame has been freed. Hold its memory permit until the coordinator has processed the copied data.
     let held = std::mem::take(memory);
     let asked = group::ask(call, &group_id, false, move |turn, ticket| {
         let beat = PendingHeartbeat { ticket, heartbeat, must_have_id, new_id };
@@ -53,14 +55,14 @@ pub async fn handle(
     });
     match asked.await {
         Ok(Answer::Heartbeat(mut response)) => {
-            // The expression may have been matched with the rights of another member.
+            // Filter the assignment, because the regex may have been resolved with another member's permissions.
             if let Some(assignment) = response.assignment.as_mut().filter(|_| call.is_restricted()) {
                 let name = |it: &TopicPartitions| call.context.controller.topic_name(it.topic_id);
                 assignment.topic_partitions.retain(|it| name(it).is_none_or(|name| call.sees_topic(&name)));
             }
             response
         }
-        Ok(other) => panic!("a heartbeat was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to ConsumerGroupHeartbeat: {other:?}"),
         Err(code) => refused(code, None),
     }
 }

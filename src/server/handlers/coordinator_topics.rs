@@ -1,4 +1,4 @@
-//! The topics whose partitions are coordinators: each is created when a client first needs it.
+//! Creates the internal topics of the group and transaction coordinators when a client first needs them.
 
 use tokio::time::{Duration, Instant};
 
@@ -10,18 +10,17 @@ use crate::protocol::value::Text;
 use crate::server::call::Call;
 
 const PARTITIONS: i32 = 16;
-/// Kafka's configs, with two exceptions. Segments are smaller, since older ones are deleted once the coordinators'
-/// snapshots hold their records. Writes are synced, whatever the broker does with other topics.
+/// The topic configs, which match Kafka's with two exceptions. Segments are smaller, because old segments are deleted once a coordinator snapshot covers their records. Writes are always fsynced, regardless of the broker's default durability.
 const CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "producer"),
     ("segment.bytes", "33554432"),
     ("ottla.durability", "fsync"),
 ];
-/// How long a client waits until the topic is created, before it is told to retry.
+/// How long a request waits for the topic to be created before it fails with a retriable error.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Creates the topic unless it exists, and waits until it is served.
+/// Creates the topic if it does not exist, and waits until its partitions have leaders.
 pub(super) async fn create(call: &Call, name: &'static str) -> Result<(), ErrorCode> {
     if call.context.controller.topic_id(name).is_some() {
         return Ok(());
@@ -41,7 +40,7 @@ pub(super) async fn create(call: &Call, name: &'static str) -> Result<(), ErrorC
     made.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 
-/// Whether the cluster's level allows transactions. It may have been raised a moment ago.
+/// Returns whether the cluster version supports transactions. Catches up with the controller before returning `false`, in case the cluster was just upgraded.
 pub(super) async fn has_transactions(call: &Call) -> bool {
     let controller = &call.context.controller;
     let has_level = || controller.read(Controller::level) >= Level::TRANSACTIONS;

@@ -1,4 +1,4 @@
-//! CreateAcls. An ACL that exists already is no error.
+//! CreateAcls: adds ACLs. Creating an ACL that already exists is not an error.
 
 use super::access::{self, check_name, invalid, too_many};
 use super::alter::{self, Outcome, Refused};

@@ -15,7 +15,7 @@ use crate::protocol::messages::create_partitions::{CreatePartitionsTopic, Create
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use crate::server::call::Call;
 
-/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+/// The first version that supports `THROTTLING_QUOTA_EXCEEDED`.
 const QUOTA_FROM: i16 = 3;
 
 /// Handles one CreatePartitions request.
@@ -29,13 +29,15 @@ pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePart
         call.charge_mutation(if is_made { added } else { 0 }, QUOTA_FROM).map_err(denied)
     };
     let (admitted, refusals) = alter::admit(&request.topics, admit);
+
     let outcomes =
         if admitted.is_empty() { Vec::new() } else { add_partitions(call, &admitted, request.validate_only).await };
     if !request.validate_only {
         let ids: Vec<TopicId> = outcomes.iter().flatten().copied().collect();
         wait_until_served(call, &ids, deadline).await;
     }
-    // A topic that is named twice is answered once.
+
+    // Return only one result for a topic that is listed more than once.
     let mut seen = HashSet::new();
     let mut results = Vec::with_capacity(outcomes.len());
     for (topic, outcome) in
@@ -52,7 +54,7 @@ pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePart
     CreatePartitionsResponse { results, ..Default::default() }
 }
 
-/// Decides about all topics on one committed state, and commits all valid changes together.
+/// Validates all topics against the same committed controller state and commits the valid changes together.
 async fn add_partitions(
     call: &Call,
     topics: &[CreatePartitionsTopic],
@@ -91,6 +93,6 @@ fn wanted(call: &Call, topic: &CreatePartitionsTopic) -> MorePartitions {
 fn id_of(record: Record) -> TopicId {
     match record {
         Record::PartitionsAdded { topic, .. } => topic,
-        other => panic!("partitions are added by their own record, not by {other:?}"),
+        other => panic!("expected a PartitionsAdded record, got {other:?}"),
     }
 }

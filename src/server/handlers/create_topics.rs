@@ -1,4 +1,4 @@
-//! CreateTopics, and the topics that a Metadata request creates.
+//! CreateTopics, and automatic topic creation for Metadata requests.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -21,13 +21,13 @@ use crate::replica::set::HostedPartition;
 use crate::server::call::Call;
 use crate::server::configs::default_replication_factor;
 
-/// The most topics of one answer with their configs, which take kilobytes each.
+/// The maximum number of topics in a response that include their configs, which take several kilobytes per topic.
 const CONFIGS_SHOWN_MAX: usize = 1000;
 
-/// The least time for the controller to decide, whatever the client's timeout is. It needs more only without a leader.
+/// The minimum time to wait for the controller, even if the client's timeout is shorter. The controller needs longer only when it has no leader.
 const DECIDE_TIME_MIN: Duration = Duration::from_millis(500);
 
-/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+/// The first version that supports `THROTTLING_QUOTA_EXCEEDED`.
 const QUOTA_FROM: i16 = 6;
 
 /// The outcome for one topic.
@@ -44,7 +44,8 @@ pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsRe
         let ids = made.iter().flatten().map(id_of).collect::<Vec<_>>();
         wait_until_served(call, &ids, deadline).await;
     }
-    // A topic that is named twice is answered once.
+
+    // Return only one result for a topic that is listed more than once.
     let mut seen = HashSet::new();
     let mut topics = Vec::with_capacity(made.len());
     for (topic, made) in
@@ -66,18 +67,19 @@ fn admit(call: &Call, topic: &CreatableTopic, validate_only: bool) -> Outcome {
         (0, given) => usize::try_from(given).unwrap_or(0),
         (assigned, _) => assigned,
     };
-    // Programs ask for their topics at each start: what exists costs nothing.
+    // Do not charge the quota for an existing topic, because applications often try to create their topics on every start.
     let is_new = call.context.controller.topic_id(&topic.name).is_none();
     let is_made = is_new && !validate_only && partitions <= PARTITIONS_PER_REQUEST_MAX;
     call.charge_mutation(if is_made { partitions } else { 0 }, QUOTA_FROM).map_err(denied)
 }
 
-/// Creates the topics, except those that would get too few replicas because the seeds are still joining.
+/// Creates the topics, except those that would get too few replicas because the seed brokers are still joining.
 async fn create(call: &Call, topics: &[CreatableTopic], validate_only: bool, deadline: Instant) -> Vec<CreateOutcome> {
     let wanted: Vec<NewTopic> = topics.iter().map(|topic| wanted(call, topic)).collect();
     let Err(why) = await_seeds(call, &wanted, deadline).await else {
         return commit(call, &wanted, validate_only, deadline).await;
     };
+
     let is_early = |topic: &NewTopic| needs_seeds(topic) && topic.replication_factor == -1;
     let others: Vec<_> = wanted.iter().filter(|topic| !is_early(topic)).cloned().collect();
     let mut made =
@@ -90,7 +92,7 @@ async fn create(call: &Call, topics: &[CreatableTopic], validate_only: bool, dea
         .collect()
 }
 
-/// Decides about all topics on one committed state, and commits all valid ones together.
+/// Validates all topics against the same committed controller state and commits the valid ones together.
 async fn commit(call: &Call, topics: &[NewTopic], validate_only: bool, deadline: Instant) -> Vec<CreateOutcome> {
     let (configured, alive) = (&call.context.topics, call.context.alive());
     let decide = |controller: &Controller| {
@@ -104,9 +106,10 @@ async fn commit(call: &Call, topics: &[NewTopic], validate_only: bool, deadline:
         };
         Ok((records, decided))
     };
+
     let change = tokio::time::timeout_at(deadline, call.context.controller.change(decide));
     let Ok(changed) = change.await else {
-        let late = (ErrorCode::REQUEST_TIMED_OUT, "The controller has not decided in time.".to_owned());
+        let late = (ErrorCode::REQUEST_TIMED_OUT, "Timed out waiting for the controller.".to_owned());
         return topics.iter().map(|_| Err(late.clone())).collect();
     };
     match changed {
@@ -126,12 +129,12 @@ async fn commit(call: &Call, topics: &[NewTopic], validate_only: bool, deadline:
     }
 }
 
-/// Internal topics gain replicas by themselves.
+/// Returns whether the topic's placement depends on the seed brokers having joined. Internal topics do not, because they gain replicas automatically.
 fn needs_seeds(topic: &NewTopic) -> bool {
     topic.assignments.is_empty() && !is_internal(&topic.name)
 }
 
-/// Waits while a new cluster has too few brokers for the topics. Fails if their replication factor would be too low.
+/// Waits while a new cluster has too few brokers for the topics. Fails if the default replication factor would still be too low.
 async fn await_seeds(call: &Call, topics: &[NewTopic], deadline: Instant) -> Result<(), String> {
     let context = &call.context;
     let mut placed = topics.iter().filter(|topic| needs_seeds(topic));
@@ -144,13 +147,13 @@ async fn await_seeds(call: &Call, topics: &[NewTopic], deadline: Instant) -> Res
     if is_automatic { formed } else { Ok(()) }
 }
 
-/// Warns of partitions with two replicas, which stop when either fails: a majority of two is both.
+/// Logs a warning if a new topic has partitions with two replicas. A quorum of two needs both replicas, so such a partition tolerates no failure.
 fn warn_of_two_replicas(created: &CreatedTopic) {
     let Record::TopicCreated(topic) = &created.record else { return };
     if topic.partitions.iter().any(|replicas| replicas.len() == 2) {
         tracing::warn!(
             topic = topic.name,
-            "partitions with two replicas take no writes while either broker is away; three replicas go on without one"
+            "partitions with two replicas reject writes while either broker is offline; three replicas tolerate one failure"
         );
     }
 }
@@ -176,7 +179,7 @@ fn wanted(call: &Call, topic: &CreatableTopic) -> NewTopic {
 fn parts(created: &CreatedTopic) -> (TopicId, &Values) {
     match &created.record {
         Record::TopicCreated(topic) => (topic.id, &topic.configs),
-        other => panic!("a topic is created by its own record, not by {other:?}"),
+        other => panic!("expected a TopicCreated record, got {other:?}"),
     }
 }
 
@@ -184,8 +187,7 @@ fn id_of(created: &CreatedTopic) -> TopicId {
     parts(created).0
 }
 
-/// Waits until all partitions of the topics have leaders, for the client's next request; `false` if time is up. The
-/// topics exist in any case: a client that comes too soon is told to ask again.
+/// Waits until all partitions of the topics have leaders, so that the client's next request succeeds. Returns `false` on timeout. The topics exist either way, and a client that uses them too early gets a retriable error.
 pub(super) async fn wait_until_served(call: &Call, topics: &[TopicId], deadline: Instant) -> bool {
     let context = &call.context;
     let partitions: Vec<PartitionId> = context.controller.read(|controller| {
@@ -214,7 +216,7 @@ fn result(
     match made {
         Ok(created) => {
             let (id, configs) = parts(&created);
-            // A topic that was only checked has no id.
+            // A topic that was only validated has no id.
             let topic_id = if validate_only { TopicId::ZERO } else { id };
             if !call.may(Operation::DescribeConfigs, ResourceType::Topic, &name) {
                 let (topic_config_error_code, configs) = (ErrorCode::TOPIC_AUTHORIZATION_FAILED, Some(Vec::new()));
@@ -237,28 +239,27 @@ fn result(
     }
 }
 
-/// Creates a topic with the broker's defaults because a client asked for its metadata, and waits until it is served.
-/// The caller has checked the client's right.
+/// Auto-creates a topic with the broker's defaults for a Metadata request, and waits until its partitions have leaders. The caller must have authorized the client.
 ///
 /// # Errors
-/// The topic's code for Metadata.
+/// Returns the topic's error code for the Metadata response.
 pub(super) async fn create_automatically(call: &Call, name: &Text, deadline: Instant) -> Result<(), ErrorCode> {
     let topic = CreatableTopic { name: name.clone(), num_partitions: -1, replication_factor: -1, ..Default::default() };
     call.charge(Quota::Mutations, usize::try_from(call.context.topics.partitions).unwrap_or(0));
     create_and_wait(call, topic, deadline).await
 }
 
-/// Creates a topic unless it exists, and waits until it is served.
+/// Creates a topic if it does not exist, and waits until its partitions have leaders.
 ///
 /// # Errors
-/// Why the topic is not served.
+/// Returns an error code if the topic could not be created or has no leaders by the deadline.
 pub(super) async fn create_and_wait(call: &Call, topic: CreatableTopic, deadline: Instant) -> Result<(), ErrorCode> {
     match create(call, std::slice::from_ref(&topic), false, deadline).await.pop() {
         Some(Ok(created)) => match wait_until_served(call, &[id_of(&created)], deadline).await {
             true => Ok(()),
             false => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         },
-        // Another request has created it first.
+        // A concurrent request created the topic first.
         Some(Err((ErrorCode::TOPIC_ALREADY_EXISTS, _))) => Ok(()),
         Some(Err((ErrorCode::NOT_CONTROLLER | ErrorCode::REQUEST_TIMED_OUT, _))) | None => {
             Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)

@@ -1,4 +1,4 @@
-//! DeleteAcls. All filters see the ACLs as they were before the request.
+//! DeleteAcls: removes the ACLs that match the filters. Every filter is evaluated against the ACLs as they were before the request.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsFilterR
 use crate::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use crate::server::call::Call;
 
-/// How many ACLs the filters of one request may have to be tried on, together: all checks of rights wait meanwhile.
+/// The maximum number of filter-to-ACL comparisons per request. All authorization checks are blocked while the filters are evaluated.
 const LOOKS_MAX: usize = 5_000_000;
 
 type Found = Result<Vec<Acl>, Refused>;
@@ -34,6 +34,7 @@ async fn delete(call: &Call, filters: &[DeleteAclsFilter]) -> Result<Vec<Found>,
         if wide.saturating_mul(access.acls.count()) > LOOKS_MAX {
             return Err(invalid("Too many filters lack a principal or a name: send fewer in one request."));
         }
+
         let (mut all, mut listed) = (Vec::new(), 0);
         for filter in &filters {
             let matching = |it: &AclFilter| access.acls.candidates(it).filter(|acl| it.matches(acl)).cloned().collect();
@@ -46,6 +47,7 @@ async fn delete(call: &Call, filters: &[DeleteAclsFilter]) -> Result<Vec<Found>,
             }
             all.push(found);
         }
+
         let gone: BTreeSet<Acl> = all.iter().flatten().flatten().cloned().collect();
         Ok((gone.into_iter().map(Change::AclRemoved).collect(), all))
     };

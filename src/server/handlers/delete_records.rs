@@ -1,4 +1,4 @@
-//! DeleteRecords: moves the log start of partitions forward. It is replicated, so the answer waits for the commit.
+//! DeleteRecords: advances the log start offset of partitions. The log start offset is replicated, so the response waits until the change is committed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::server::call::Call;
 use crate::server::error;
 
-/// An offset that stands for the high watermark.
+/// The sentinel offset that means "delete up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
-/// Moves that one request has under way at the same time.
+/// The maximum number of partitions that one request processes concurrently.
 const MOVES_MAX: usize = 64;
 
 /// Handles one DeleteRecords request.
@@ -31,7 +31,7 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
         let id = call.context.controller.topic_id(&topic.name);
         let is_internal = is_internal(&topic.name) && id.is_some();
         let allowed = call.check_topic(Operation::Delete, &topic.name);
-        // If a partition is named more than once, the last offset counts.
+        // If a partition is listed more than once, the last offset wins.
         let asked: BTreeMap<i32, DeleteRecordsPartition> =
             topic.partitions.into_iter().map(|asked| (asked.partition_index, asked)).collect();
         let moves = stream::iter(asked.into_values()).map(async |asked| {
@@ -68,13 +68,14 @@ async fn move_start(
         // Only compaction may remove records from this topic.
         return Err(ErrorCode::POLICY_VIOLATION);
     }
+
     let to = if asked.offset == HIGH_WATERMARK { marks.high_watermark } else { Offset(asked.offset) };
     if to < Offset(0) || to > marks.high_watermark {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
     if to > marks.log_start {
         let moved = timeout_at(deadline, replica.move_log_start(to)).await;
-        // It may still be committed: the client can ask again.
+        // After a timeout, the change may still be committed. The client can safely retry.
         moved.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?.map_err(|refused| error::submit(&refused))?;
         call.context.metrics.log_start_moves.inc();
     }

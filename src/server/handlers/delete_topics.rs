@@ -1,4 +1,4 @@
-//! DeleteTopics, by name or by id. Topics are gone when the client gets the answer; files are removed later.
+//! DeleteTopics: deletes topics by name or by id. The topics are deleted by the time the client gets the response, but their files are removed later.
 
 use std::collections::HashMap;
 
@@ -12,10 +12,10 @@ use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use crate::protocol::value::Text;
 use crate::server::call::Call;
 
-/// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
+/// The first version that supports `THROTTLING_QUOTA_EXCEEDED`.
 const QUOTA_FROM: i16 = 5;
 
-/// A topic as the request names it.
+/// The way a request identifies a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Named {
     Name(Text),
@@ -42,6 +42,7 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
             order.push(named);
         }
     }
+
     let (order, refusals) = alter::admit(&order, |named| if counts[named] > 1 { Ok(()) } else { admit(call, named) });
     let decide = |controller: &Controller| {
         let mut records = Vec::new();
@@ -58,6 +59,7 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
         }
         Ok((records, responses))
     };
+
     let mut responses: Vec<_> = match call.context.controller.change(decide).await {
         Ok(outcomes) => order.iter().zip(outcomes).map(|(named, outcome)| result(call, named, outcome)).collect(),
         Err(failure) => {
@@ -76,13 +78,13 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
     DeleteTopicsResponse { responses, ..Default::default() }
 }
 
-/// Checks the client's right and quota. What is named wrongly goes on, and is refused as such.
+/// Checks the client's permission and quota for one topic. A malformed topic reference passes this check and is rejected later as an invalid request.
 fn admit(call: &Call, named: &Named) -> Outcome {
     let found = call.context.controller.read(|it| resolve(it, named).map(|it| (it.name.clone(), it.partitions.len())));
     let (name, partitions) = match (named, found) {
         (_, Some(found)) => found,
         (Named::Neither | Named::Both(..), None) => return Ok(()),
-        // The newest state may have the topic, so this one must not be passed on unchecked.
+        // The topic may exist in a newer controller state, so an unknown id must not skip authorization.
         (Named::Id(_), None) if call.is_restricted() => return Err(denied(ErrorCode::UNKNOWN_TOPIC_ID)),
         (Named::Id(_), None) => return Ok(()),
         (Named::Name(name), None) => (name.to_string(), 0),

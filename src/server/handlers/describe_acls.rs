@@ -1,4 +1,4 @@
-//! DescribeAcls: the ACLs that this broker decides by.
+//! DescribeAcls: lists the ACLs that this broker currently enforces.
 
 use super::access;
 use super::alter::{self, Refused};
@@ -22,7 +22,7 @@ pub async fn handle(call: &Call, request: DescribeAclsRequest) -> DescribeAclsRe
     }
 }
 
-/// The ACLs that fit, by resource.
+/// Returns the ACLs that match the request's filter, sorted by resource.
 fn find(call: &Call, request: DescribeAclsRequest) -> Result<Vec<Acl>, Refused> {
     access::check_for_acls(call, Operation::Describe)?;
     let filter = access::filter(&DeleteAclsFilter {

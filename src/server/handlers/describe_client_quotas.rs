@@ -1,4 +1,4 @@
-//! DescribeClientQuotas: the quotas that are set, by entity (KIP-546).
+//! DescribeClientQuotas: lists the configured quotas by entity (KIP-546).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
-/// The parts that an entity must have, each with its name or default, or `None` for any.
+/// The components that an entity must have. `None` matches any name, `Some(None)` matches the default entity, and `Some(Some(name))` matches that name.
 type Filter = BTreeMap<EntityType, Option<Option<String>>>;
 
 /// Handles one DescribeClientQuotas request.
@@ -30,6 +30,7 @@ pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> Descri
             return DescribeClientQuotasResponse { error_code, error_message, entries: None, ..Default::default() };
         }
     };
+
     let fits = |entity: &Entity| {
         let has = |(kind, wanted): (&EntityType, &Option<Option<String>>)| {
             entity.get(kind).is_some_and(|name| wanted.as_ref().is_none_or(|wanted| wanted == name))

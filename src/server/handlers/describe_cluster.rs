@@ -1,4 +1,4 @@
-//! DescribeCluster: the cluster's id, its brokers, and one that takes administrative requests (every broker does).
+//! DescribeCluster: returns the cluster id, the brokers and the controller id. Any broker accepts admin requests, not only the controller.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_cluster::DescribeClusterBroker;
@@ -21,6 +21,7 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
             return refused(call, ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, format!("Unsupported endpoint type {other}"));
         }
     }
+
     let context = &call.context;
     let all = context.all_brokers().into_iter().filter_map(|broker| call.session.reach(context, broker));
     let listed = all.filter(|broker| request.include_fenced_brokers || context.is_alive(broker.id));
@@ -44,7 +45,7 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
 }
 
 fn refused(call: &Call, code: ErrorCode, message: String) -> DescribeClusterResponse {
-    // The codes for endpoint types came with version 1 (KIP-919).
+    // The error codes for endpoint types were added in version 1 (KIP-919).
     let error_code = if call.version() == 0 { ErrorCode::INVALID_REQUEST } else { code };
     DescribeClusterResponse { error_code, error_message: Some(message.into()), ..Default::default() }
 }

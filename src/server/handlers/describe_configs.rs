@@ -1,4 +1,4 @@
-//! DescribeConfigs: the configs of topics and brokers, and where each value was set (KIP-226).
+//! DescribeConfigs: returns topic and broker configs, with the source of each value (KIP-226).
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -24,7 +24,7 @@ use crate::server::context::Context;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// The details that the client wants of each entry.
+/// The optional details that the client requested for each config entry.
 #[derive(Clone, Copy)]
 struct Detail {
     synonyms: bool,
@@ -34,10 +34,11 @@ struct Detail {
 /// Handles one DescribeConfigs request.
 pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let detail = Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
-    // A resource that is named again is answered once: its answer is some hundred times as long as its name.
+    // Describe each resource only once even if it is listed repeatedly, because a result is hundreds of times larger than the resource name.
     let mut seen = HashSet::new();
     let mut resources = request.resources;
     resources.retain(|resource| seen.insert((resource.resource_type, resource.resource_name.clone())));
+
     let results = resources.into_iter().map(|resource| {
         let allowed = || {
             let checked =
@@ -68,22 +69,24 @@ fn result(call: &Call, resource: DescribeConfigsResource, described: Described) 
         Err((code, message)) => (code, message, Vec::new()),
     };
     call.context.metrics.error(call.header.api.key(), error_code.0);
+
     if let Some(keys) = resource.configuration_keys.filter(|keys| !keys.is_empty()) {
         let keys: BTreeSet<_> = keys.into_iter().collect();
         configs.retain(|config| keys.contains(&config.name));
         if resource.resource_type == TOPIC && !error_code.is_error() && keys.contains(&Text::from(compaction::STATUS)) {
             configs.extend(compaction::describe(&call.context, &resource.resource_name));
         }
-        // Only under its plain id: with leading zeros, one request could ask for thousands of reports.
+        // Return reports only for the canonical broker id. Otherwise one request could get thousands of reports by adding leading zeros to the id.
         let is_this_broker =
             resource.resource_type == BROKER && *resource.resource_name == call.context.broker.0.to_string();
         if is_this_broker && !error_code.is_error() {
             configs.extend(report::describe(&call.context, &keys));
         }
     }
+
     DescribeConfigsResult {
         error_code,
-        // Without an error, Kafka sends an empty text here and not null.
+        // On success, Kafka returns an empty error message rather than null.
         error_message: Some(error_message.unwrap_or_default().into()),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
@@ -116,8 +119,7 @@ fn topic_entry(
     entry
 }
 
-/// Whether a topic config is shown as read-only although it can be changed: Ottla's own are. MirrorMaker 2 copies all
-/// others to its target cluster, and Kafka refuses all configs of a topic if it does not know one.
+/// Returns whether a writable topic config is reported as read-only, which is true for all `ottla.*` configs. MirrorMaker 2 copies every writable config to its target cluster, and Kafka rejects all of a topic's configs if one of them is unknown.
 fn is_hidden_from_mirroring(definition: &Definition) -> bool {
     definition.name.starts_with("ottla.")
 }
@@ -147,7 +149,7 @@ fn entry(
     }
 }
 
-/// Returns this broker's configs or, if the request names no broker, those that all brokers share.
+/// Returns this broker's configs, or the cluster-wide defaults if the resource name is empty.
 fn broker(call: &Call, resource: &DescribeConfigsResource, detail: Detail) -> Described {
     let (context, name) = (&call.context, &*resource.resource_name);
     let me = context.broker.0;
@@ -165,16 +167,18 @@ fn broker(call: &Call, resource: &DescribeConfigsResource, detail: Detail) -> De
                 .collect()
         }));
     }
+
     let id = name.parse::<i32>().map_err(|_| invalid(format!("Broker id must be an integer, but it is: {name}")))?;
     let keys = resource.configuration_keys.as_deref().unwrap_or_default();
     if id != me && !keys.is_empty() && keys.iter().all(|key| &**key == DRAIN) {
-        // Every broker knows this config of every other.
+        // The controller stores the drain config, so any broker can report it for any other broker.
         return Ok(vec![drain_entry(context, BrokerId(id), detail)]);
     }
     if id != me {
         let message = format!("Unexpected broker id, expected {me} or empty string, but received {name}");
         return Err(invalid(message));
     }
+
     let mut entries: Vec<_> = context.broker_configs.iter().map(|config| fixed_entry(config, detail)).collect();
     entries.extend(context.throttle.values().iter().map(|(name, value)| {
         let found = ConfigValue { name, value, source: Source::DynamicBroker };
@@ -200,14 +204,14 @@ fn is_unsaid_replication(entry: &DescribeConfigsResourceResult) -> bool {
     *entry.name == *DEFAULT_REPLICATION && entry.value.as_deref() == Some("")
 }
 
-/// Returns the config that drains a broker of its replicas.
+/// Returns the entry for the config that drains a broker's replicas.
 fn drain_entry(context: &Context, broker: BrokerId, detail: Detail) -> DescribeConfigsResourceResult {
     let value = context.controller.read(|controller| controller.broker_configs(broker).get(DRAIN).cloned());
     let default = ConfigValue { name: DRAIN, value: "false", source: Source::Default };
     let set = value.as_deref().map(|value| ConfigValue { name: DRAIN, value, source: Source::DynamicBroker });
     let synonyms: Vec<ConfigValue<'_>> = set.into_iter().chain([default]).collect();
     let mut entry = entry(DRAIN, synonyms[0], Kind::Boolean, &synonyms, detail);
-    let doc = "Whether this broker's replicas move to others and it gets no new ones.";
+    let doc = "Whether this broker's replicas are reassigned to other brokers and no new replicas are placed on it.";
     entry.documentation = detail.documentation.then(|| doc.into());
     entry
 }
@@ -225,14 +229,14 @@ fn default_entry(
     let found = synonyms.first().copied().unwrap_or(default);
     let mut entry = entry(name, found, definition.kind, &synonyms, detail);
     if synonyms.is_empty() {
-        // The broker config has no default of its own: that of the topic config applies.
+        // The broker config has no default of its own, so the topic config's default applies.
         entry.value = None;
     }
     entry.documentation = detail.documentation.then(|| definition.doc.into());
     Some(entry)
 }
 
-/// Returns a config from the broker's file or build, which does not change while the broker runs.
+/// Returns the entry for a static broker config, whose value comes from the configuration file or is hard-coded.
 fn fixed_entry(config: &BrokerConfig, detail: Detail) -> DescribeConfigsResourceResult {
     let source = if config.is_set { Source::StaticBroker } else { Source::Default };
     let found = ConfigValue { name: config.name, value: &config.value, source };
@@ -242,7 +246,7 @@ fn fixed_entry(config: &BrokerConfig, detail: Detail) -> DescribeConfigsResource
     entry
 }
 
-/// Returns the configs of a topic that was just created, for the answer to CreateTopics.
+/// Returns the configs of a newly created topic, for the CreateTopics response.
 pub(super) fn of_new_topic(context: &Context, topic: &Values) -> Vec<CreatableTopicConfigs> {
     context.controller.read(|controller| {
         let broker = context.broker_values(controller);

@@ -12,14 +12,14 @@ use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use crate::protocol::value::Text;
 use crate::server::call::Call;
 
-/// The first version in which a missing group is an error; before, it is described as dead (KIP-1043).
+/// The first version that returns an error for an unknown group. Earlier versions report the group as dead (KIP-1043).
 const MISSING_GROUPS_FROM: i16 = 6;
 
 /// Handles one DescribeGroups request.
 pub async fn handle(call: &Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
     let mut seen = HashSet::new();
-    // A group that is named twice is answered once: an answer may be large.
+    // Describe each group only once even if it is listed repeatedly, because a description can be large.
     for id in request.groups.iter().filter(|id| seen.insert(*id)) {
         let mut described = describe(call, id).await;
         if request.include_authorized_operations && !described.error_code.is_error() {
@@ -48,7 +48,7 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
             ..GroupShard::dead(id)
         },
         Ok(Answer::Described(None)) => GroupShard::dead(id),
-        Ok(other) => panic!("a describe was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to DescribeGroups: {other:?}"),
         Err(error_code) => DescribedGroup { error_code, group_id: id.clone(), ..Default::default() },
     }
 }

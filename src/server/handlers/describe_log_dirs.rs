@@ -1,4 +1,4 @@
-//! DescribeLogDirs: what lies in this broker's data directory (KIP-113, KIP-827).
+//! DescribeLogDirs: reports the replica sizes and disk space of this broker's data directory (KIP-113, KIP-827).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::replica::set::HostedPartition;
 use crate::server::call::Call;
 use crate::server::context::Context;
 
-/// The first version with an error for the whole request.
+/// The first version with a top-level error code.
 const ERROR_FROM: i16 = 3;
 
 /// Handles one DescribeLogDirs request.
@@ -25,12 +25,13 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
         let error_code = if call.version() >= ERROR_FROM { code } else { ErrorCode::NONE };
         return DescribeLogDirsResponse { error_code, ..Default::default() };
     }
+
     let context = &call.context;
     let Chosen { names, held } = request.topics.map_or_else(|| all(context), |topics| named(context, topics));
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for (id, held) in held {
         let (HostedPartition::Online(replica), Some(name)) = (held, names.get(&id.topic)) else { continue };
-        // Partitions come in the order of their topics' ids, so those of a topic come together.
+        // Partitions are sorted by topic id, so the partitions of one topic are adjacent.
         if topics.last().is_none_or(|topic| topic.name != *name) {
             topics.push(DescribeLogDirsTopic { name: name.clone(), ..Default::default() });
         }
@@ -42,6 +43,7 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
         };
         topics.last_mut().expect("pushed above").partitions.push(partition);
     }
+
     let disk = Arc::clone(&context.disk);
     let space = on_disk(call, move || disk.space()).await;
     let (error_code, total, free) = match space {
@@ -60,7 +62,7 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
     DescribeLogDirsResponse { results: vec![result], ..Default::default() }
 }
 
-/// The partitions of an answer in the order of their ids, and the names of their topics.
+/// The partitions to describe, sorted by id, and the names of their topics.
 struct Chosen {
     names: BTreeMap<TopicId, Text>,
     held: Vec<(PartitionId, HostedPartition)>,

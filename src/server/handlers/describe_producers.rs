@@ -1,4 +1,4 @@
-//! DescribeProducers: what the leaders of partitions know of producers, and of their open transactions.
+//! DescribeProducers: returns the producer state and open transactions of the partitions that this broker leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::server::error;
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let mut seen = BTreeSet::new();
     let topics = request.topics.into_iter().map(|TopicRequest { name, mut partition_indexes }| {
-        // A partition that is named twice is answered once: an answer may be large.
+        // Describe each partition only once even if it is listed repeatedly, because a description can be large.
         partition_indexes.retain(|index| seen.insert((name.clone(), *index)));
         let allowed = call.check_topic(Operation::Read, &name);
         let partitions = partition_indexes.into_iter().map(|partition_index| {
@@ -45,7 +45,7 @@ fn failed(topic: &str, code: ErrorCode) -> PartitionResponse {
     PartitionResponse { error_code, error_message: message.map(Text::from_static), ..Default::default() }
 }
 
-/// A partition that this broker leads.
+/// Returns the replica of a partition if this broker is its leader.
 pub(super) fn led(call: &Call, topic: &str, index: i32) -> Result<Arc<Replica>, ErrorCode> {
     let id = call.context.controller.partition(topic, index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let replica = call.context.replicas.get(id).filter(|replica| replica.term().is_some());
@@ -64,7 +64,7 @@ fn producers(replica: &Replica) -> Vec<ProducerState> {
     let mut all: BTreeMap<_, _> =
         sequences.map(|(id, epoch, last_sequence)| (id, ProducerState { last_sequence, ..new(id, epoch.0) })).collect();
     for (id, producer) in machine.transactions().producers() {
-        // A marker may have begun an epoch that has no sequences yet.
+        // A transaction marker may have bumped the producer epoch, and the new epoch has no sequence numbers yet.
         let known = all.remove(&id).filter(|known| known.producer_epoch >= producer.epoch.0.into());
         let state = ProducerState {
             last_timestamp: producer.last_timestamp.0,

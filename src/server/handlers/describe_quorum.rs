@@ -1,6 +1,6 @@
-//! DescribeQuorum: how far the replicas of the cluster's metadata are. Every broker answers it.
+//! DescribeQuorum: reports the replication progress of the controller quorum. Any broker can serve this request.
 //!
-//! The topic has Kafka's name, but clients cannot read it. Its offsets are the indexes of the controller's Raft log.
+//! The metadata topic has the same name as in Kafka, but clients cannot fetch from it. The reported offsets are indexes in the controller's Raft log.
 
 use super::alter::denied;
 use crate::controller::quorum::{Quorum, QuorumMember};
@@ -16,9 +16,9 @@ use crate::protocol::value::Text;
 use crate::server::brokers::BrokerEndpoint;
 use crate::server::call::Call;
 
-/// The only topic that clients can ask for.
+/// The only topic that DescribeQuorum accepts.
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// The name of the listeners at which brokers reach each other.
+/// The listener name that is reported for the inter-broker endpoints.
 const LISTENER: &str = "CLUSTER";
 
 /// Handles one DescribeQuorum request.
@@ -32,10 +32,11 @@ pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuor
     if !matches!(request.topics.as_slice(), [only] if is_metadata(only)) {
         return unknown(request);
     }
+
     let Some(quorum) = call.context.controller.quorum().await else {
         return DescribeQuorumResponse {
             error_code: ErrorCode::BROKER_NOT_AVAILABLE,
-            error_message: Some("the controller has no leader, or it does not answer: ask again".into()),
+            error_message: Some("the controller has no leader or is not responding: retry the request".into()),
             ..Default::default()
         };
     };
@@ -45,7 +46,7 @@ pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuor
     DescribeQuorumResponse { error_message: no_error(), topics: vec![topic], nodes, ..Default::default() }
 }
 
-/// As in Kafka, an empty text.
+/// Returns the error message for a successful result, which is an empty string as in Kafka.
 fn no_error() -> Option<Text> {
     Some("".into())
 }
@@ -108,7 +109,7 @@ fn offset(index: Option<RaftIndex>) -> i64 {
     index.and_then(|index| i64::try_from(index.0).ok()).unwrap_or(-1)
 }
 
-/// Returns where a broker listens for other brokers, or for clients if it has no others.
+/// Returns a broker's inter-broker endpoint, or its client endpoint if it has no inter-broker endpoint.
 fn node(call: &Call, member: &QuorumMember) -> Option<DescribeQuorumNode> {
     let BrokerEndpoint { host, port, .. } = call.context.endpoint(member.broker)?;
     let cluster = call.context.controller.read(|controller| {

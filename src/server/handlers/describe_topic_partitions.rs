@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: topics in order of their names, a page at a time (KIP-966).
+//! DescribeTopicPartitions: describes topics in name order, with pagination (KIP-966).
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPar
 use crate::protocol::value::Text;
 use crate::server::call::Call;
 
-/// Partitions in one response, whatever the client asks for (Kafka's `max.request.partition.size.limit`).
+/// The maximum number of partitions per response, regardless of the client's limit (Kafka's `max.request.partition.size.limit`).
 const PARTITIONS_MAX: usize = 2000;
 
 /// Handles one DescribeTopicPartitions request.
@@ -28,12 +28,13 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
     if request.cursor.is_some() && (first_partition < 0 || !(wants_all || is_listed)) {
         return invalid(&request);
     }
+
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PARTITIONS_MAX);
     let mut page = Page { topics: Vec::new(), left: limit, next: None };
     let start = |name: &str| usize::try_from(if *name == *cursor_name { first_partition } else { 0 }).unwrap_or(0);
     if wants_all {
         let views: Vec<TopicView> = call.context.controller.read(|controller| {
-            // One topic more than there is room for is enough: it is only named as the beginning of the next page.
+            // A page holds at most `limit` topics. One extra topic is needed for the cursor of the next page.
             let (acls, client) = (&controller.access().acls, call.client());
             let is_seen = |name: &str| {
                 !call.is_restricted() || acls.allows(client, Operation::Describe, ResourceType::Topic, name)
@@ -72,12 +73,13 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
             }
         }
     }
+
     add_states(call, &mut page.topics);
     page.topics.sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     DescribeTopicPartitionsResponse { topics: page.topics, next_cursor: page.next, ..Default::default() }
 }
 
-/// Adds each partition's leader and replicas in sync. They are kept by id, and in that order looked up the fastest.
+/// Fills in each partition's leader and ISR. Partition state is stored by topic id, so lookups are fastest in id order.
 fn add_states(call: &Call, topics: &mut [DescribeTopicPartitionsResponseTopic]) {
     let mut by_id: Vec<_> = topics.iter_mut().collect();
     by_id.sort_unstable_by_key(|topic| topic.topic_id);
@@ -123,7 +125,7 @@ struct Page {
 }
 
 impl Page {
-    /// Whether the page is full. The next one then begins with the topic `name`, or before it.
+    /// Returns whether the page is full. If it is and the next cursor is not set yet, points the cursor at the topic `name`.
     fn is_full(&mut self, name: &Text) -> bool {
         if self.next.is_none() && self.left == 0 {
             self.next = Some(Cursor { topic_name: name.clone(), partition_index: 0 });
@@ -131,7 +133,7 @@ impl Page {
         self.next.is_some()
     }
 
-    /// Adds a topic's partitions from number `from` on, as far as there is room.
+    /// Adds a topic's partitions, starting at index `from`, until the page is full.
     fn add(&mut self, call: &Call, view: TopicView, from: usize) {
         if self.is_full(&view.name) {
             return;
@@ -139,12 +141,13 @@ impl Page {
         let TopicView { id, name, partitions } = view;
         let end = partitions.len().min(from.saturating_add(self.left));
         if end < partitions.len() {
-            let partition_index = i32::try_from(end.max(from)).expect("partitions are counted in 31 bits");
+            let partition_index = i32::try_from(end.max(from)).expect("a partition index fits in an i32");
             self.next = Some(Cursor { topic_name: name.clone(), partition_index });
         }
+
         let taken = partitions.into_iter().take(end).skip(from);
         let described = taken.map(|(index, replica_nodes)| DescribeTopicPartitionsResponsePartition {
-            // A missing leader is no error in this API: `leader_id` shows it.
+            // In this API, a leaderless partition is indicated by `leader_id` rather than by an error code.
             error_code: ErrorCode::NONE,
             partition_index: index.0,
             replica_nodes,

@@ -1,4 +1,4 @@
-//! DescribeTransactions: what the coordinators on this broker know of transactional ids.
+//! DescribeTransactions: returns the state of transactional ids that this broker coordinates.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::server::call::Call;
 pub async fn handle(call: &Call, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
     let (mut transaction_states, mut seen) = (Vec::new(), BTreeSet::new());
     for transactional_id in request.transactional_ids {
-        // An id that is named twice is answered once: an answer may be large.
+        // Describe each transactional id only once even if it is listed repeatedly, because a description can be large.
         if seen.insert(transactional_id.clone()) {
             let state = describe(call, transactional_id.clone())
                 .await

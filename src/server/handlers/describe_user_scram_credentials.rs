@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials: the users with passwords, and nothing that is secret of them (KIP-554).
+//! DescribeUserScramCredentials: lists the users that have SCRAM credentials, without revealing any secrets (KIP-554).
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ fn describe(users: &Users, user: &str, times_named: usize) -> DescribeUserScramC
         }
         Some(credentials) => (ErrorCode::NONE, String::new(), credentials.iter().map(info).collect()),
     };
-    // A message must fit the wire, whatever name the client has sent.
+    // The message quotes the user name from the request, so truncate it to fit a protocol string.
     let message = &message[..message.floor_char_boundary(2048)];
     DescribeUserScramCredentialsResult {
         user: user.into(),

@@ -1,7 +1,6 @@
-//! ElectLeaders: lets the preferred replicas lead their partitions (KIP-460).
+//! ElectLeaders: moves partition leadership to the preferred replicas (KIP-460).
 //!
-//! Any broker asks the partitions' leaders to hand over. There is no unclean election: a replica that lacks
-//! acknowledged records never leads.
+//! Any broker can serve the request by asking each current leader to transfer leadership. Unclean election is not supported: a replica that is missing acknowledged records never becomes leader.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +19,7 @@ use crate::server::context::Context;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// A partition that the client asks for; `id` is `None` if it does not exist.
+/// The election state of one requested partition. `id` is `None` if the partition does not exist.
 struct Asked {
     index: i32,
     id: Option<PartitionId>,
@@ -34,9 +33,10 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
     }
     let election_type = request.election_type;
     if !matches!(election_type, PREFERRED | UNCLEAN) {
-        // Version 0 cannot carry this error, but it has no other election types either.
+        // Version 0 cannot carry this error, but it has no election type field either.
         return ElectLeadersResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
     }
+
     let context = &call.context;
     let is_all = request.topic_partitions.is_none();
     let mut topics: Vec<(Text, Vec<Asked>)> = match request.topic_partitions {
@@ -54,15 +54,17 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
             topics.collect()
         }
     };
+
     for asked in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
         if let Some(id) = asked.id {
             asked.outcome = known_outcome(context, id, election_type);
         }
     }
     elect(context, topics.iter_mut().flat_map(|(_, partitions)| partitions)).await;
+
     let mut results = Vec::with_capacity(topics.len());
     for (topic, mut partitions) in topics {
-        // Asked for all partitions, Kafka leaves out those that need no election, but names their topics.
+        // For a request for all partitions, Kafka omits the partitions that need no election but still lists their topics.
         partitions.retain(|asked| !is_all || asked.outcome != ErrorCode::ELECTION_NOT_NEEDED);
         let partition_result = partitions.into_iter().map(|asked| told(call, &asked)).collect();
         results.push(ReplicaElectionResult { topic, partition_result });
@@ -93,7 +95,7 @@ fn every_partition(context: &Context) -> Vec<(Text, Vec<Asked>)> {
     })
 }
 
-/// Returns the outcome if it is known at once, and `NONE` if the leader has to hand over.
+/// Returns the election result if it is known without an election, or `NONE` if a leadership transfer is needed.
 fn known_outcome(context: &Context, id: PartitionId, election_type: i8) -> ErrorCode {
     let leader = context.leader(id).map(|(leader, _)| leader);
     if election_type == UNCLEAN {
@@ -110,7 +112,7 @@ fn known_outcome(context: &Context, id: PartitionId, election_type: i8) -> Error
     }
 }
 
-/// Asks the leaders to hand over, all at the same time.
+/// Asks all current leaders concurrently to transfer leadership to the preferred replicas.
 async fn elect(context: &Context, all: impl Iterator<Item = &mut Asked>) {
     let mut by_leader: BTreeMap<BrokerId, Vec<(&mut Asked, PartitionId)>> = BTreeMap::new();
     for asked in all.filter(|asked| asked.outcome == ErrorCode::NONE) {
@@ -120,6 +122,7 @@ async fn elect(context: &Context, all: impl Iterator<Item = &mut Asked>) {
             None => asked.outcome = ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
         }
     }
+
     let electing = by_leader.into_iter().map(|(leader, mut asked)| async move {
         let ids: Vec<PartitionId> = asked.iter().map(|(_, id)| *id).collect();
         let outcomes = ask(context, leader, &ids).await;
@@ -127,7 +130,7 @@ async fn elect(context: &Context, all: impl Iterator<Item = &mut Asked>) {
             asked.outcome = match elected {
                 Elected::Done => ErrorCode::NONE,
                 Elected::NotNeeded => ErrorCode::ELECTION_NOT_NEEDED,
-                // That broker leads no more. If the client asks again, the new leader is found.
+                // The contacted broker is no longer the leader. If the client retries, the request goes to the new leader.
                 Elected::NotLeader | Elected::Unavailable => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
             };
         }

@@ -1,4 +1,4 @@
-//! EndTxn: answered when the outcome is committed. The markers follow.
+//! EndTxn: commits or aborts a transaction. Responds once the outcome is committed; the transaction markers are written afterward.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::server::call::Call;
 use crate::server::error;
 use crate::server::reply::{ConnectionError, Slot};
 
-/// The first version whose clients know `PRODUCER_FENCED`.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 2;
 /// The first version in which each transaction has its own epoch (KIP-890).
 const V2_FROM: i16 = 5;
@@ -20,7 +20,7 @@ const V2_FROM: i16 = 5;
 /// Handles one EndTxn request.
 ///
 /// # Errors
-/// If the body is malformed.
+/// Fails if the request body is malformed.
 pub async fn handle(call: &Call, body: Bytes) -> Result<Slot, ConnectionError> {
     let request = decode_request::<EndTxnRequest>(body, call.version())?;
     let end = Request::End {
@@ -37,9 +37,9 @@ pub async fn handle(call: &Call, body: Bytes) -> Result<Slot, ConnectionError> {
         Ok(Answer::Producer(next)) => {
             call.respond(EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() })
         }
-        // A client that still waits for the answer sends the request again, over a new connection.
+        // The request came from a stale connection, so close it. If the client is still waiting, it retries on a new connection.
         Ok(Answer::OldConnection) => failed(ErrorCode::NOT_COORDINATOR).last(),
-        Ok(other) => panic!("EndTxn was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to EndTxn: {other:?}"),
         Err(code) => failed(error::fenced(code, call.version() >= FENCED_FROM)),
     }))
 }

@@ -1,4 +1,4 @@
-//! The switch that makes ACLs count. To clients it is a config of all brokers.
+//! Turns ACL enforcement on or off. Clients see the setting as a cluster-wide broker config.
 
 use super::access::{self, invalid};
 use super::alter::{Outcome, denied};
@@ -7,17 +7,17 @@ use crate::protocol::error_code::ErrorCode;
 use crate::security::ADMIN;
 use crate::server::call::Call;
 
-/// The config's name.
+/// The name of the config that turns on ACL enforcement.
 pub const ENFORCE: &str = "ottla.acls.enforce";
 
-/// Sets the switch to `true` or `false`.
+/// Turns ACL enforcement on or off. `value` must be `true` or `false`.
 pub(super) async fn set(call: &Call, value: &str, validate_only: bool) -> Outcome {
     call.check_cluster(Operation::Alter).map_err(denied)?;
-    let is_on = value.trim().to_lowercase().parse().map_err(|_| invalid(format!("{ENFORCE} is true or false.")))?;
+    let is_on = value.trim().to_lowercase().parse().map_err(|_| invalid(format!("{ENFORCE} must be true or false.")))?;
     let decide = |access: &Access| {
         if is_on && !has_administrator(call, access) {
-            let why = "No user who can sign in could change ACLs then. Sign in as a super user, or as a user with Alter on \
-                       the cluster. A SASL listener with security.admin_password gives the first.";
+            let why = "Enforcing ACLs would leave no user able to change them. Authenticate as a super user or as a user with \
+                       Alter on the cluster. To get a super user, add a SASL listener and set security.admin_password.";
             return Err((ErrorCode::POLICY_VIOLATION, why.to_owned()));
         }
         let changes = (!validate_only && access.is_enforced != is_on).then_some(Change::Enforced(is_on));
@@ -26,7 +26,7 @@ pub(super) async fn set(call: &Call, value: &str, validate_only: bool) -> Outcom
     access::change(call, decide).await
 }
 
-/// Whether the client itself, or a user with a password on its machine, could change ACLs while they count.
+/// Returns whether ACLs could still be changed once they are enforced, either by this client or by a password user connecting from this client's address.
 fn has_administrator(call: &Call, access: &Access) -> bool {
     let (security, caller) = (&call.context.security, &call.session.principal);
     let may_alter = |principal: &crate::security::Principal| {

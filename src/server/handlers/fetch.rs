@@ -1,9 +1,8 @@
-//! Fetch: returns committed batches as slices of the segment files, and waits for more when there are too few.
+//! Fetch: returns committed batches as slices of the segment files, and waits for more data if fewer than `min_bytes` are available.
 //!
-//! Partitions are read in the order of the request or session. The first one with records gives at least one whole
-//! batch; all together keep to the request's limit. A request that waits subscribes to its partitions once, and then
-//! reads again only those that moved. Nothing is read past the high watermark (`read-past-hw`), and no record is looked
-//! at. With read_committed, nothing is read past the last stable offset, and the client is told what was aborted.
+//! Partitions are read in the order of the request or fetch session. The first partition with records returns at least one complete batch; otherwise the response stays within the request's size limit. A waiting request subscribes to its partitions once and then re-reads only those that changed.
+//!
+//! Reads never go past the high watermark (`read-past-hw`), and records are never parsed. With `read_committed`, reads stop at the last stable offset and the response lists the aborted transactions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,19 +32,19 @@ use crate::server::error;
 use crate::server::memory::MemoryPermit;
 use crate::server::reply::{ConnectionError, Reply, Slot};
 
-/// The first version that names topics by id (KIP-516).
+/// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
-/// The first version whose errors name the leader (KIP-951).
+/// The first version whose error responses include the current leader (KIP-951).
 const LEADER_FROM: i16 = 16;
-/// The last version whose clients do not know KAFKA_STORAGE_ERROR.
+/// The last version that does not support `KAFKA_STORAGE_ERROR`.
 const NO_STORAGE_ERROR_UPTO: i16 = 5;
-/// Rights are checked before the wait. In a secured cluster, a fetch outlasts them by no more than this.
+/// The maximum fetch wait in a secured cluster. Permissions are checked before the wait, so this bounds how long a fetch can outlive a revoked ACL.
 const GUARDED_WAIT_MS_MAX: u64 = 30_000;
 
-/// Handles one Fetch request. Reading begins when all earlier replies of the connection are written.
+/// Handles one Fetch request. The read starts once all earlier replies on the connection have been written.
 ///
 /// # Errors
-/// If the body is malformed.
+/// Fails if the request body is malformed.
 pub async fn handle(
     call: &Call,
     body: Bytes,
@@ -63,18 +62,20 @@ async fn answer(mut call: Call, request: FetchRequest, closed: watch::Receiver<b
     let now = Instant::now();
     let mut max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
     if call.is_enforced || call.context.security.is_configured {
-        // The request may have waited behind others.
+        // Read the enforcement flag again, because this request may have been queued behind others.
         call.is_enforced = call.context.controller.read(|controller| controller.access().is_enforced);
         max_wait = max_wait.min(GUARDED_WAIT_MS_MAX);
     }
+
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
     let max_bytes = size(request.max_bytes).min(bytes_max(&call));
     let is_replica = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
     let as_replica = is_replica.then(|| call.check_cluster(Operation::ClusterAction));
-    // A client that is over its quota gets no records, however many connections it opens.
+    // A client that is over its quota gets no records, no matter how many connections it opens.
     let is_throttled = call.charge(Quota::FetchedBytes, 0);
     let min_bytes = size(request.min_bytes).min(max_bytes);
     let read_committed = request.isolation_level > 0;
+
     let context = Arc::clone(&call.context);
     let (ticket, wanted) = match context.sessions.begin(ask(&call, request), now) {
         Ok(begun) => begun,
@@ -83,12 +84,14 @@ async fn answer(mut call: Call, request: FetchRequest, closed: watch::Receiver<b
             return call.respond(FetchResponse { error_code, ..Default::default() });
         }
     };
+
     let (parts, bytes, patience) = (resolve(&call, wanted, as_replica), 0, MendPatience::default());
     let mut fetch = Fetch { parts, call, read_committed, is_throttled, max_bytes, min_bytes, bytes, patience };
     fetch.run(now + Duration::from_millis(max_wait), closed).await;
-    context.metrics.fetched(u64::try_from(fetch.bytes).expect("a length fits"));
+    context.metrics.fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
     let Fetch { call, parts, bytes, .. } = fetch;
     call.charge(Quota::FetchedBytes, bytes);
+
     let finished = context.sessions.finish(ticket, into_answers(parts), Instant::now());
     for answer in finished.answers.iter().filter(|answer| answer.data.error_code.is_error()) {
         context.metrics.error(call.header.api.key(), answer.data.error_code.0);
@@ -99,7 +102,7 @@ async fn answer(mut call: Call, request: FetchRequest, closed: watch::Receiver<b
     call.respond(response)
 }
 
-/// The most records in one answer, whatever the client asks for.
+/// Returns the maximum number of record bytes in one response, regardless of the limit that the client requests.
 fn bytes_max(call: &Call) -> usize {
     #[expect(
         clippy::cast_possible_truncation,
@@ -126,7 +129,8 @@ fn ask(call: &Call, request: FetchRequest) -> SessionRequest {
             (Key { topic: key.clone(), partition: partition.partition }, want)
         }));
     }
-    // A session would keep such names for as long as it lasts.
+
+    // Do not use a session if a topic name is too long to be valid, because the session would keep that name in memory.
     let is_long = |(key, _): &(Key, _)| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
     let session_epoch = if wanted.iter().any(is_long) { CLOSE_EPOCH } else { request.session_epoch };
     let mut forgotten = Vec::new();
@@ -137,17 +141,17 @@ fn ask(call: &Call, request: FetchRequest) -> SessionRequest {
     SessionRequest { session_id: request.session_id, session_epoch, uses_ids, wanted, forgotten }
 }
 
-/// Where a partition can be read.
+/// Whether a requested partition can be read on this broker.
 enum Location {
-    /// There is no such topic or partition for this client. That is no reason to answer for the others early.
+    /// The topic or partition does not exist, or the client may not read it. This does not end the wait for the other partitions.
     Unknown,
     /// The partition exists, but this broker cannot serve it now.
     Unserved,
-    /// On this broker. With the watermarks that were seen when it was last read.
+    /// The partition has a replica on this broker. Holds the replica and the watermarks from the last read.
     Here(Arc<Replica>, Watermarks),
 }
 
-/// One partition of the request, with what was read of it so far.
+/// One partition of a fetch request, with the data read from it so far.
 struct PartitionRead {
     key: Key,
     want: FetchPosition,
@@ -166,13 +170,13 @@ fn empty(partition: i32, error_code: ErrorCode) -> PartitionData {
     }
 }
 
-/// `as_replica`: whether a client that calls itself a replica may do so. As in Kafka, it then needs no other right.
+/// Authorizes and locates each requested partition. If the client claims to be a replica, `as_replica` is the result of its `ClusterAction` check. As in Kafka, a replica needs no other permission.
 fn resolve(
     call: &Call,
     wanted: Vec<(Key, FetchPosition)>,
     as_replica: Option<Result<(), ErrorCode>>,
 ) -> Vec<PartitionRead> {
-    // Partitions of a topic mostly come together: it is checked and looked up once.
+    // The partitions of a topic are usually adjacent, so cache the last topic's authorization and lookup.
     let mut last: Option<(TopicKey, Result<TopicId, ErrorCode>)> = None;
     let mut parts = Vec::with_capacity(wanted.len());
     for (key, want) in wanted {
@@ -235,18 +239,18 @@ struct Fetch {
     call: Call,
     parts: Vec<PartitionRead>,
     read_committed: bool,
-    /// Whether no records are read, for the client's quota.
+    /// Whether the client is over its quota, in which case no records are read.
     is_throttled: bool,
     max_bytes: usize,
     min_bytes: usize,
-    /// Bytes of records read, over all parts.
+    /// The number of record bytes read across all partitions.
     bytes: usize,
-    /// How long the request waits for damage to be mended, over all parts.
+    /// The time budget for waiting on repairs of corrupt ranges, shared by all partitions of the request.
     patience: MendPatience,
 }
 
 impl Fetch {
-    /// Reads all parts, then waits until there is enough, something is wrong, the peer has gone, or time is up.
+    /// Reads all partitions, then waits until there is enough data, a partition has an error, the client disconnects or the deadline passes.
     async fn run(&mut self, deadline: Instant, mut closed: watch::Receiver<bool>) {
         for index in 0..self.parts.len() {
             self.read(index).await;
@@ -254,6 +258,7 @@ impl Fetch {
         if self.is_enough() || deadline <= Instant::now() {
             return;
         }
+
         let list = ReadyList::new();
         let mut moved = self.subscribe(&list);
         let time_is_up = tokio::time::sleep_until(deadline);
@@ -274,7 +279,7 @@ impl Fetch {
         }
     }
 
-    /// Subscribes to every partition, and returns the parts whose watermarks have moved since they were read.
+    /// Subscribes to every partition, and returns the indexes of those whose watermarks have changed since they were read.
     fn subscribe(&self, list: &Arc<ReadyList>) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, part) in self.parts.iter().enumerate() {
@@ -290,7 +295,7 @@ impl Fetch {
         moved
     }
 
-    /// Whether the request can be answered now.
+    /// Returns whether the response can be sent without waiting any longer.
     fn is_enough(&self) -> bool {
         if self.bytes >= self.min_bytes || self.is_throttled {
             return true;
@@ -301,21 +306,23 @@ impl Fetch {
         !self.parts.iter().any(is_waiting) || !self.parts.iter().filter(|part| is_waiting(part)).all(can_wait)
     }
 
-    /// Reads a part again from its beginning.
+    /// Reads the partition at `index` from its fetch offset, replacing the result of any earlier read.
     async fn read(&mut self, index: usize) {
         let part = &mut self.parts[index];
         let Location::Here(replica, seen) = &mut part.place else { return };
         self.bytes -= std::mem::take(&mut part.bytes);
+
         let is_copied = self.call.session.listener.config.protocol.has_tls();
         if is_copied {
-            // Asked for each read: many fetches that have waited are woken at once.
+            // Check the copy limit on every read, because many waiting fetches can wake at the same time.
             self.max_bytes = self.max_bytes.min(pooled::answer_bytes_max());
             self.min_bytes = self.min_bytes.min(self.max_bytes);
         }
         let left = if self.is_throttled { 0 } else { self.max_bytes.saturating_sub(self.bytes) };
-        // The first batch of an answer is whole, however large: else the client could never read past it.
+        // Always return the first batch in full, even if it exceeds the limit. Otherwise the client could never get past that batch.
         let bytes = left.min(usize::try_from(part.want.max_bytes).unwrap_or(0));
         let limit = ReadLimit { bytes, whole_first: self.bytes == 0 && !self.is_throttled, is_copied };
+
         *seen = replica.watermarks();
         let marks = *seen;
         let (offset, mut aborted) = (Offset(part.want.offset), Vec::new());
@@ -325,7 +332,7 @@ impl Fetch {
                     let read = replica.read_committed(marks, offset, limit, &mut self.patience).await;
                     read.map(|(fetched, found)| {
                         aborted = found;
-                        // kafkajs relies on this order, and would deliver aborted records otherwise.
+                        // kafkajs needs aborted transactions sorted by first offset, or it delivers aborted records.
                         aborted.sort_by_key(|transaction| transaction.first);
                         fetched
                     })
@@ -338,6 +345,7 @@ impl Fetch {
             Ok(Some(diverging)) => Ok((Fetched::default(), diverging)),
             Err(code) => Err(code),
         };
+
         part.data = match read {
             Ok((fetched, diverging_epoch)) => {
                 part.bytes = fetched.bytes;
@@ -371,7 +379,7 @@ fn told(aborted: Aborted) -> AbortedTransaction {
     AbortedTransaction { producer_id: aborted.producer.0, first_offset: aborted.first.0 }
 }
 
-/// Checks the client's epochs and offset (KIP-320). Returns where the client's log and this one diverge, if they do.
+/// Validates the client's epochs and fetch offset (KIP-320). Returns the diverging epoch and its end offset if the client's log diverges from this one.
 fn check(replica: &Replica, marks: Watermarks, want: &FetchPosition) -> Result<Option<EpochEndOffset>, ErrorCode> {
     error::leader_epoch(marks.term, want.current_epoch)?;
     if want.last_fetched_epoch >= 0 {
@@ -394,7 +402,7 @@ fn check(replica: &Replica, marks: Watermarks, want: &FetchPosition) -> Result<O
     Ok(None)
 }
 
-/// Logs why a read failed, unless the client asked for what is not there or this broker is stopping. Returns the code.
+/// Returns the error code for a failed read. Logs the failure unless the offset was out of range or the replica has stopped.
 fn failed(call: &Call, replica: &Replica, failure: &ReadFailure) -> ErrorCode {
     let code = error::replica_read(failure);
     if !matches!(code, ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::NOT_LEADER_OR_FOLLOWER) {
@@ -403,7 +411,7 @@ fn failed(call: &Call, replica: &Replica, failure: &ReadFailure) -> ErrorCode {
     code
 }
 
-/// Returns the answers in the response's order: first the partitions that exist, then those that do not.
+/// Returns the partition results in response order, with unknown partitions last.
 fn into_answers(parts: Vec<PartitionRead>) -> Vec<Answer> {
     let mut answers = Vec::with_capacity(parts.len());
     let mut nowhere = Vec::new();
@@ -415,7 +423,7 @@ fn into_answers(parts: Vec<PartitionRead>) -> Vec<Answer> {
     answers
 }
 
-/// Adds the answers to the response by topic, with the addresses of the leaders that they name.
+/// Adds the partition results to the response, grouped by topic, along with the endpoints of any leaders that they refer to.
 fn list(call: &Call, answers: Vec<Answer>, response: &mut FetchResponse) {
     let version = call.version();
     let mut last: Option<TopicKey> = None;
@@ -429,6 +437,7 @@ fn list(call: &Call, answers: Vec<Answer>, response: &mut FetchResponse) {
         if version <= NO_STORAGE_ERROR_UPTO && data.error_code == ErrorCode::KAFKA_STORAGE_ERROR {
             data.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         }
+
         if last.as_ref() != Some(&key.topic) {
             let mut topic = FetchableTopicResponse::default();
             match &key.topic {
@@ -440,6 +449,7 @@ fn list(call: &Call, answers: Vec<Answer>, response: &mut FetchResponse) {
         }
         response.responses.last_mut().expect("pushed above").partitions.push(data);
     }
+
     let known = leaders.into_iter().filter_map(|leader| call.session.endpoint(&call.context, BrokerId(leader)));
     response.node_endpoints =
         known.map(|BrokerEndpoint { id, host, port, rack }| NodeEndpoint { node_id: id.0, host, port, rack }).collect();

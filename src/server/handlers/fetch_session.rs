@@ -1,9 +1,13 @@
-//! Fetch sessions (KIP-227): the broker remembers what a client reads, so that requests and answers name only changes.
+//! Fetch sessions (KIP-227): the broker caches the partitions that a client reads, so that requests and responses contain only changes.
 //!
-//! A session belongs to the broker, not to a connection. Its epoch counts requests. A request with another epoch is
-//! refused, and so is the answer to a request that a later one has overtaken. Invariants: there are at most as many
-//! sessions as slots; ids are positive and drawn from the broker's seed; an epoch wraps from the largest to 1, since 0
-//! and -1 open and close. Time comes in as an argument, and nothing here waits. Lock order: the cache, then a session.
+//! A session belongs to the broker, not to a connection. The session epoch increases with each request. A request with the wrong epoch is rejected, and a request fails if a later request in the same session has started in the meantime.
+//!
+//! Invariants:
+//! - The number of sessions never exceeds the number of cache slots.
+//! - Session ids are positive and generated from the broker's seed.
+//! - The epoch wraps from its maximum to 1, because 0 opens a session and -1 closes it.
+//!
+//! The current time is passed in as an argument, and no function in this module waits. Lock order: the cache, then a session.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -19,88 +23,88 @@ use crate::protocol::messages::fetch::PartitionData;
 use crate::protocol::value::Text;
 use crate::sync::{Mutex, order};
 
-/// A session unused for so long may be evicted. A session younger than this is never evicted for its size.
+/// The idle time after which a session may be evicted. Also the minimum age at which a session may be evicted in favor of a larger one.
 pub const EVICTION_AGE: Duration = Duration::from_secs(120);
-/// Partitions in all sessions together: about a quarter of a gigabyte. Clients that ask for more get no session.
+/// The maximum number of partitions across all sessions, which use about 250 MB. Beyond this limit, clients get no session.
 pub const PARTITIONS_MAX: usize = 1 << 20;
-/// The session id that means "none".
+/// The session id that means "no session".
 const NO_SESSION: i32 = 0;
 /// The epoch of a request that opens a session.
 const OPEN_EPOCH: i32 = 0;
-/// The epoch of a request that closes a session, or wants none.
+/// The epoch of a request that closes a session or does not use one.
 pub(super) const CLOSE_EPOCH: i32 = -1;
-/// Stands for a watermark that the client has not been told yet.
+/// The sentinel for a watermark that has not been sent to the client yet.
 const UNTOLD: i64 = -1;
 
-/// A topic as fetch requests name it: by name up to version 12, by id from 13 on.
+/// A topic in a fetch request, identified by name up to version 12 and by id from version 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicKey {
-    /// By name.
+    /// The topic name.
     Name(Text),
-    /// By id.
+    /// The topic id.
     Id(TopicId),
 }
 
-/// A partition as fetch requests name it.
+/// A topic partition in a fetch request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {
     /// The topic.
     pub topic: TopicKey,
-    /// The partition's number, as the client sent it.
+    /// The partition index, as sent by the client.
     pub partition: i32,
 }
 
-/// What a client wants to read of a partition.
+/// The fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
     /// The first offset to read.
     pub offset: i64,
-    /// How many bytes to return at most.
+    /// The maximum number of bytes to return.
     pub max_bytes: i32,
     /// The leader epoch that the client knows, or -1.
     pub current_epoch: i32,
-    /// The epoch of the last record that it read, or -1.
+    /// The leader epoch of the last record that the client fetched, or -1.
     pub last_fetched_epoch: i32,
 }
 
-/// What one fetch request says about sessions and partitions.
+/// The session-related fields of a fetch request.
 #[derive(Clone, Debug)]
 pub struct SessionRequest {
-    /// The session, or 0.
+    /// The session id, or 0 for no session.
     pub session_id: i32,
-    /// The request's number in the session.
+    /// The session epoch, which is the request's sequence number within the session.
     pub session_epoch: i32,
-    /// Whether topics are named by id.
+    /// Whether topics are identified by id.
     pub uses_ids: bool,
-    /// The partitions listed, in order.
+    /// The partitions listed in the request, in order.
     pub wanted: Vec<(Key, FetchPosition)>,
-    /// The partitions that leave the session.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<Key>,
 }
 
-/// What was read of one partition.
+/// The fetch result for one partition.
 #[derive(Clone, Debug)]
 pub struct Answer {
     /// The partition.
     pub key: Key,
-    /// What was asked.
+    /// The fetch parameters that the client requested.
     pub want: FetchPosition,
-    /// What was read.
+    /// The partition's response data.
     pub data: PartitionData,
 }
 
-/// What the response says of the session, and which answers it carries.
+/// The session fields and partition results of a fetch response.
 #[derive(Clone, Debug)]
 pub struct Finished {
     /// The top-level error.
     pub error: ErrorCode,
-    /// The session's id, or 0.
+    /// The session id, or 0 for no session.
     pub session_id: i32,
-    /// The answers that the client needs, in order.
+    /// The partition results to send to the client, in order.
     pub answers: Vec<Answer>,
 }
 
-/// A request between [`Sessions::begin`] and [`Sessions::finish`].
+/// A fetch request that is in progress between [`Sessions::begin`] and [`Sessions::finish`].
 #[derive(Debug)]
 pub struct PendingFetch(Kind);
 
@@ -122,7 +126,7 @@ struct Cache {
     slots: usize,
     random: StdRng,
     sessions: BTreeMap<i32, Slot>,
-    /// The sum of the sessions' partitions.
+    /// The total number of partitions across all sessions.
     partitions: usize,
 }
 
@@ -137,7 +141,7 @@ struct Slot {
 /// One session's partitions, in the order in which they are read.
 #[derive(Debug)]
 struct Session {
-    /// The number of the next request.
+    /// The epoch that the next request must have.
     epoch: i32,
     uses_ids: bool,
     places: HashMap<Key, u64>,
@@ -158,7 +162,7 @@ fn after(epoch: i32) -> i32 {
 }
 
 impl Sessions {
-    /// Creates a cache for `slots` sessions, with ids drawn from `seed`.
+    /// Creates a cache for up to `slots` sessions. `seed` seeds the generator for session ids.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
         let random = StdRng::seed_from_u64(seed);
@@ -171,10 +175,10 @@ impl Sessions {
         self.cache.lock().sessions.len()
     }
 
-    /// Begins a request. Returns the ticket to finish it with, and the partitions to read, in order.
+    /// Starts a fetch request. Returns the handle needed to finish the request, and the partitions to read in order.
     ///
     /// # Errors
-    /// The response's top-level error, if the session is unknown, has another epoch, or names topics the other way.
+    /// Returns the top-level error code if the session is unknown, the epoch is wrong, or the request switches between topic names and topic ids.
     pub fn begin(
         &self,
         ask: SessionRequest,
@@ -190,6 +194,7 @@ impl Sessions {
             };
             return Ok((PendingFetch(kind), without_duplicates(ask.wanted)));
         }
+
         let found = self.cache.lock().take_turn(ask, now)?;
         match found {
             Turn::Closed(wanted) => Ok((PendingFetch(Kind::Sessionless), without_duplicates(wanted))),
@@ -200,7 +205,7 @@ impl Sessions {
         }
     }
 
-    /// Finishes a request: opens the session that it asked for, or leaves out answers that tell the client nothing new.
+    /// Finishes a fetch request. Creates the session if the request asked for one, and omits unchanged partitions from an incremental response.
     #[must_use]
     pub fn finish(&self, ticket: PendingFetch, answers: Vec<Answer>, now: Instant) -> Finished {
         let done = |session_id, answers| Finished { error: ErrorCode::NONE, session_id, answers };
@@ -220,7 +225,7 @@ impl Sessions {
 }
 
 enum Turn {
-    /// No partition is left in the session, so it was closed.
+    /// The session was closed because it has no partitions left.
     Closed(Vec<(Key, FetchPosition)>),
     Next {
         id: i32,
@@ -241,6 +246,7 @@ impl Cache {
         if session.uses_ids != ask.uses_ids {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
+
         session.update(&ask.wanted, &ask.forgotten);
         if session.places.is_empty() {
             self.remove(id);
@@ -250,10 +256,11 @@ impl Cache {
         self.partitions = self.partitions - slot.partitions + session.places.len();
         slot.partitions = session.places.len();
         if self.partitions > PARTITIONS_MAX {
-            // The client asks for a new session, is refused, and reads without.
+            // The client will request a new session, be denied one, and fetch without a session.
             self.remove(id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
+
         session.epoch = after(session.epoch);
         let epoch = session.epoch;
         drop(session);
@@ -266,7 +273,7 @@ impl Cache {
         }
     }
 
-    /// Opens a session if there is room, and returns its id.
+    /// Creates a session and returns its id, or 0 if the cache is full.
     fn open(&mut self, uses_ids: bool, answers: &[Answer], now: Instant) -> i32 {
         if self.partitions + answers.len() > PARTITIONS_MAX {
             return NO_SESSION;
@@ -274,6 +281,7 @@ impl Cache {
         if self.sessions.len() >= self.slots && !self.evict(answers.len(), now) {
             return NO_SESSION;
         }
+
         let mut session = Session::new(uses_ids);
         for answer in answers {
             let Answer { key, want, data } = answer;
@@ -291,7 +299,7 @@ impl Cache {
         id
     }
 
-    /// Evicts a session for one of `partitions`, if it can: one that is unused, else a smaller one that is not new.
+    /// Tries to evict a session to make space for a new one with `partitions` partitions. Prefers an idle session, and otherwise picks the smallest established session if it is smaller than the new one. Returns whether a session was evicted.
     fn evict(&mut self, partitions: usize, now: Instant) -> bool {
         let stale = self.sessions.iter().min_by_key(|(id, slot)| (slot.last_used, **id));
         let stale = stale.filter(|(_, slot)| now.duration_since(slot.last_used) > EVICTION_AGE);
@@ -314,10 +322,10 @@ impl Session {
         Self { epoch, uses_ids, places: HashMap::new(), in_order: BTreeMap::new(), next_place: 0 }
     }
 
-    /// Adds a partition behind all others. The copied name does not keep the request's frame.
+    /// Appends a partition to the session. Copies the topic name, so that the session does not keep the request frame in memory.
     fn insert(&mut self, mut key: Key, want: FetchPosition, told_high_watermark: i64, told_log_start: i64) {
         if let TopicKey::Name(name) = &mut key.topic {
-            // Partitions of one topic come together, so they share one copy of its name.
+            // The partitions of a topic are adjacent, so they can share one copy of the topic name.
             *name = match self.in_order.last_key_value().map(|(_, last)| &last.key.topic) {
                 Some(TopicKey::Name(last)) if last == name => last.clone(),
                 _ => name.detached(),
@@ -354,19 +362,18 @@ impl Session {
         self.in_order.values().map(|cached| (cached.key.clone(), cached.want)).collect()
     }
 
-    /// Whether the client has to be told this answer; notes that it is. A partition that gave records goes to the end,
-    /// so that the others have their turn when the limit of bytes is reached.
+    /// Returns whether the partition must be included in the incremental response, and records the watermarks sent to the client. A partition that returned records moves to the end of the session, so that it cannot starve the others when the response size limit is reached.
     fn must_tell(&mut self, answer: &Answer) -> bool {
         let data = &answer.data;
         let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
         let diverges = data.diverging_epoch.epoch >= 0;
-        // It is always found: it was read for this request, and the epoch shows that no other came between.
+        // The lookup always succeeds: the partition was read for this request, and the epoch check shows that no other request has changed the session.
         let Some(cached) = self.find(&answer.key) else { return true };
         let moved = cached.told_high_watermark != data.high_watermark || cached.told_log_start != data.log_start_offset;
         cached.told_high_watermark = data.high_watermark;
         cached.told_log_start = data.log_start_offset;
         if data.error_code.is_error() {
-            // Once the error has gone, the client is told in any case.
+            // Reset the cached high watermark, so that the partition is sent again once the error clears.
             cached.told_high_watermark = UNTOLD;
         }
         if has_records {
@@ -378,7 +385,7 @@ impl Session {
     }
 }
 
-/// Of a partition that is listed more than once, the first place and the last offset and limit count.
+/// Removes duplicate partitions. Each partition keeps its first position in the list and its last fetch parameters.
 fn without_duplicates(mut wanted: Vec<(Key, FetchPosition)>) -> Vec<(Key, FetchPosition)> {
     let mut seen = HashSet::with_capacity(wanted.len());
     if wanted.len() < 2 || wanted.iter().all(|(key, _)| seen.insert(key)) {

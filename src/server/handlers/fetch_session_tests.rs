@@ -36,7 +36,7 @@ fn partitions(answers: &[Answer]) -> Vec<i32> {
 }
 
 fn run(sessions: &Sessions, ask: SessionRequest, now: Instant, data: impl Fn(i32) -> PartitionData) -> Finished {
-    let (ticket, wanted) = sessions.begin(ask, now).expect("the session is as the test says");
+    let (ticket, wanted) = sessions.begin(ask, now).expect("the session id and epoch are valid");
     sessions.finish(ticket, answers(&wanted, data), now)
 }
 
@@ -98,7 +98,7 @@ fn a_request_out_of_turn_or_of_another_kind_is_refused() {
     assert_eq!(refused(ask(unknown, 1, &[], &[])), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
     let by_name = SessionRequest { uses_ids: false, ..ask(id, 1, &[], &[]) };
     assert_eq!(refused(by_name), ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
-    assert!(sessions.begin(ask(id, 1, &[], &[]), now).is_ok(), "a refusal takes no turn");
+    assert!(sessions.begin(ask(id, 1, &[], &[]), now).is_ok(), "a rejected request does not advance the epoch");
 }
 
 #[test]
@@ -142,19 +142,19 @@ fn an_epoch_wraps_to_one() {
 fn a_full_cache_gives_up_unused_sessions_then_smaller_ones_that_are_not_new() {
     let (sessions, start) = (Sessions::new(2, 1), Instant::now());
     let (small, large) = (open(&sessions, &[0], start), open(&sessions, &[0, 1, 2], start));
-    assert_eq!(open(&sessions, &[0, 1], start), 0, "both are new");
+    assert_eq!(open(&sessions, &[0, 1], start), 0, "both sessions are too new to evict");
 
     let later = start + EVICTION_AGE + Duration::from_secs(1);
     for id in [small, large] {
         let _ = run(&sessions, ask(id, 1, &[], &[]), later, |_| data(0, b""));
     }
-    assert_eq!(open(&sessions, &[5], later), 0, "not larger than any");
+    assert_eq!(open(&sessions, &[5], later), 0, "the new session is not larger than any cached one");
     let middle = open(&sessions, &[0, 1], later);
     assert!(middle > 0);
     assert_eq!(sessions.begin(ask(small, 2, &[], &[]), later).unwrap_err(), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
 
     let much_later = later + EVICTION_AGE + Duration::from_secs(1);
-    assert!(open(&sessions, &[9], much_later) > 0, "no consumer uses the others any more");
+    assert!(open(&sessions, &[9], much_later) > 0, "an idle session is evicted");
     assert_eq!(sessions.count(), 2);
 }
 
@@ -177,7 +177,7 @@ fn names_in_a_session_do_not_pin_the_request() {
     }
     let kept = |place: u64| match &session.in_order[&place].key.topic {
         TopicKey::Name(kept) => kept.as_ptr(),
-        TopicKey::Id(_) => panic!("named"),
+        TopicKey::Id(_) => panic!("expected a topic name"),
     };
     assert_ne!(kept(0), name.as_ptr());
     assert_eq!(kept(0), kept(1));

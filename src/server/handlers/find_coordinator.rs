@@ -15,11 +15,10 @@ use crate::protocol::value::Text;
 use crate::server::brokers::BrokerEndpoint;
 use crate::server::call::Call;
 
-/// The first version that asks for several keys (KIP-699).
+/// The first version that supports several keys per request (KIP-699).
 const BATCHED_FROM: i16 = 4;
 const NO_NODE: i32 = -1;
-/// How long a request waits for a coordinator's election. An election is shorter. librdkafka asks again after 1 s,
-/// whether it is told that there is none or gets no answer.
+/// How long a request waits for a coordinator to be elected. An election normally takes less time. Waiting costs nothing for librdkafka, which retries after 1 s whether it gets an error or no response.
 const ELECTED_WITHIN: Duration = Duration::from_millis(700);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);
 const GROUP: i8 = 0;
@@ -38,12 +37,14 @@ pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordin
     let checked: Vec<_> = keys.iter().map(check).collect();
     let allowed: Vec<Text> =
         keys.iter().zip(&checked).filter(|(_, it)| it.is_ok()).map(|(key, _)| key.clone()).collect();
-    // A client without any right has no topic created.
+
+    // Do not create the internal topic for a client that is not authorized for any key.
     let topic = if allowed.is_empty() { Err((ErrorCode::NONE, "")) } else { topic_of(call, request.key_type).await };
     if let Ok(topic) = topic {
         wait_for_leaders(call, topic, &allowed).await;
     }
-    // As in Kafka, the message in older versions is the code's name.
+
+    // As in Kafka, older versions use the name of the error code as the message.
     let no_message = if is_batched { "" } else { "NONE" };
     let mut coordinators = keys.into_iter().zip(checked).map(|(key, checked)| match (checked, topic) {
         (Err(code), _) if is_batched => failed(key, code, ""),
@@ -58,7 +59,7 @@ pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordin
     FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
 }
 
-/// Returns the topic of the coordinators of a type, which then exists.
+/// Returns the internal topic for a coordinator type, creating the topic if needed.
 async fn topic_of(call: &Call, key_type: i8) -> Result<&'static str, (ErrorCode, &'static str)> {
     let topic = match key_type {
         GROUP => OFFSETS_TOPIC,
@@ -67,10 +68,10 @@ async fn topic_of(call: &Call, key_type: i8) -> Result<&'static str, (ErrorCode,
         _ => return Err((ErrorCode::INVALID_REQUEST, "This broker has no coordinators of that type.")),
     };
     let made = coordinator_topics::create(call, topic).await;
-    made.map(|()| topic).map_err(|code| (code, "The topic of the coordinators is being made."))
+    made.map(|()| topic).map_err(|code| (code, "The coordinator's internal topic is being created."))
 }
 
-/// Waits until each key's coordinator has a leader, at most for [`ELECTED_WITHIN`].
+/// Waits up to [`ELECTED_WITHIN`] until the coordinator partition of each key has a leader.
 async fn wait_for_leaders(call: &Call, topic: &str, keys: &[Text]) {
     let until = Instant::now() + ELECTED_WITHIN;
     for key in keys {

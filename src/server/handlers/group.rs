@@ -1,4 +1,4 @@
-//! What the handlers of group requests share: how they find a group's coordinator, and how they ask it.
+//! Shared code for the group handlers: finds a group's coordinator and submits work to it.
 
 use std::collections::HashMap;
 
@@ -14,9 +14,10 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::server::call::Call;
 
-/// The longest id of a static member, and what is kept of a client's name. Kafka's clients allow 249 characters.
+/// The maximum length of a group instance id, and the length to which client ids are truncated. Kafka clients allow 249 characters.
 pub(super) const NAME_BYTES_MAX: usize = 255;
-/// The names of topics that a request names by id. Each is looked up once, however often the request names it.
+
+/// A per-request cache that maps topic ids to names, so that each id is looked up only once.
 #[derive(Default)]
 pub(super) struct Names(HashMap<TopicId, Option<Text>>);
 
@@ -27,16 +28,15 @@ impl Names {
     }
 }
 
-/// Whether this broker can tell which topics exist: `is_known` holds, or it has caught up with the controller. A topic
-/// may be new to this broker, although a coordinator with offsets of it has just moved here.
+/// Returns whether this broker's topic metadata is recent enough to use. If `is_known` returns false, catches up with the controller first. A coordinator that just moved to this broker may hold offsets for a topic that the broker does not know yet.
 pub(super) async fn knows_topics(call: &Call, is_known: impl Fn() -> bool) -> bool {
     is_known() || call.context.controller.catch_up().await
 }
 
-/// Has a group's coordinator do `work`; with `alone`, on committed state only.
+/// Runs `work` on the group's coordinator. If `alone` is set, `work` runs only after all earlier changes are committed.
 ///
 /// # Errors
-/// If the coordinator is not here, or cannot commit.
+/// Fails if this broker is not the group's coordinator or the coordinator cannot commit.
 pub(super) async fn ask(
     call: &Call,
     group: &str,
@@ -51,10 +51,10 @@ pub(super) async fn ask(
     ask_partition(call, id, alone, work).await
 }
 
-/// As [`ask`], for requests that only members send: they read the group, and one without a name has no members.
+/// Runs [`ask`] for a request that only group members send. Requires `Read` permission on the group and a non-empty group id.
 ///
 /// # Errors
-/// As for [`ask`], and [`ErrorCode::INVALID_GROUP_ID`].
+/// Returns the errors of [`ask`], an authorization error, or [`ErrorCode::INVALID_GROUP_ID`].
 pub(super) async fn ask_as_member(
     call: &Call,
     group: &str,
@@ -64,10 +64,10 @@ pub(super) async fn ask_as_member(
     if group.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { ask(call, group, false, work).await }
 }
 
-/// As [`ask`], for the coordinator of that partition.
+/// Runs `work` like [`ask`], on the coordinator of the offsets partition `id`.
 ///
 /// # Errors
-/// As for [`ask`].
+/// Fails if this broker is not the partition's coordinator or the coordinator cannot commit.
 pub(super) async fn ask_partition(
     call: &Call,
     id: PartitionId,
@@ -77,11 +77,11 @@ pub(super) async fn ask_partition(
     Ok(call.context.coordinators.ask(id, alone, Box::new(work)).await?)
 }
 
-/// Returns the code of an answer that has nothing else.
+/// Extracts the error code from a coordinator response that consists only of an error code.
 pub(super) fn code(asked: Result<Answer, ErrorCode>) -> ErrorCode {
     match asked {
         Ok(Answer::Code(code)) | Err(code) => code,
-        Ok(other) => panic!("a request that is told a code was told {other:?}"),
+        Ok(other) => panic!("expected an error code from the coordinator, got {other:?}"),
     }
 }
 
@@ -91,12 +91,12 @@ pub(super) fn new_uuid(call: &Call) -> Uuid {
     uuid::Builder::from_random_bytes(bytes).into_uuid()
 }
 
-/// Returns a new member's id as in Kafka's classic groups: the client's name and the UUID.
+/// Returns a new member id in the format of Kafka's classic protocol: the instance id or client id, followed by the UUID.
 pub(super) fn classic_id(uuid: Uuid, client_id: &str, instance_id: Option<&str>) -> Text {
     format!("{}-{uuid}", truncate_name(instance_id.unwrap_or(client_id))).into()
 }
 
-/// Returns a new member's id as in Kafka's consumer groups: the UUID in base 64, and never a hyphen first.
+/// Returns a new member id in the format of Kafka's consumer protocol: the UUID in URL-safe Base64, never starting with a hyphen.
 pub(super) fn consumer_id(uuid: Uuid) -> Text {
     let bits = uuid.as_u128() & (u128::MAX >> 1);
     let shifted = (0..21).map(|at| bits >> (122 - 6 * at)).chain([bits << 4]);
@@ -104,7 +104,7 @@ pub(super) fn consumer_id(uuid: Uuid) -> Text {
     shifted.map(digit).collect::<String>().into()
 }
 
-/// Cuts a client's name to [`NAME_BYTES_MAX`]: each record of its group holds it.
+/// Truncates a client id to [`NAME_BYTES_MAX`], because the id is stored in every record of the client's group.
 pub(super) fn truncate_name(name: &str) -> &str {
     let ends = name.char_indices().map(|(at, c)| at + c.len_utf8());
     let end = ends.take_while(|end| *end <= NAME_BYTES_MAX).last().unwrap_or(0);
@@ -119,7 +119,7 @@ mod tests {
     fn ids_of_members_are_base_64_of_their_uuid() {
         let id = |uuid: u128| consumer_id(Uuid::from_u128(uuid)).to_string();
         assert_eq!(id(0x0010_8310_5187_2092_8b30_d38f_4114_9351), "ABCDEFGHIJKLMNOPQRSTUQ");
-        assert_eq!(id(u128::MAX), "f____________________w", "without its first bit");
+        assert_eq!(id(u128::MAX), "f____________________w", "the top bit is cleared");
     }
 
     #[test]

@@ -39,11 +39,13 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     let nulls = resource.configs.iter().filter(|config| config.config_operation != DELETE && config.value.is_none());
     alter::check_names(&names, nulls.map(|config| &*config.name))?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
+
     if resource_type == BROKER && names.contains(&GIVEN_UP) {
         alter::check_configs(call, Operation::AlterConfigs, resource_type, name)?;
         alter::check_configs(call, Operation::Alter, resource_type, name)?;
         return give_up(call, &resource, validate_only).await;
     }
+
     alter::check_resource(call, resource_type, name, &names)?;
     if resource_type == BROKER && names.contains(&ENFORCE) {
         return match (&resource.configs[..], name) {
@@ -51,7 +53,7 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
             ([one], "") if one.config_operation == SET => {
                 enforce::set(call, one.value.as_deref().unwrap_or_default(), validate_only).await
             }
-            _ => Err((ErrorCode::INVALID_REQUEST, format!("{ENFORCE} is set for all brokers, and with nothing else."))),
+            _ => Err((ErrorCode::INVALID_REQUEST, format!("{ENFORCE} must be set cluster-wide, without any other config."))),
         };
     }
     if resource_type != BROKER && names.contains(&COMPACT) {
@@ -59,10 +61,11 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
             [one] if one.config_operation == SET && one.value.as_deref() == Some("now") => {
                 request_cleaning(&call.context, name, validate_only)
             }
-            _ => Err((ErrorCode::INVALID_REQUEST, format!("{COMPACT} is set to now, and with nothing else."))),
+            _ => Err((ErrorCode::INVALID_REQUEST, format!("{COMPACT} must be set to now, without any other config."))),
         };
     }
-    // Each broker keeps its own replication rates: the controller has none.
+
+    // Replication throttle rates are stored on each broker, not in the controller.
     let is_rate =
         |config: &&AlterableConfig| resource_type == BROKER && !name.is_empty() && rate(&config.name).is_some();
     let (rates, others): (Vec<_>, Vec<_>) = resource.configs.iter().partition(is_rate);
@@ -77,30 +80,31 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     Ok(())
 }
 
-/// Returns the new value of one of the replication rates; `None` removes it.
+/// Parses a change to a replication throttle rate. Returns the config name and the new rate, or `None` as the rate to remove the throttle.
 fn bound(config: &AlterableConfig) -> Result<(&'static str, Option<u64>), alter::Refused> {
-    let name = rate(&config.name).expect("it was looked at");
+    let name = rate(&config.name).expect("the caller passes only throttle configs");
     let invalid = |what: String| Err((ErrorCode::INVALID_REQUEST, what));
     match (config.config_operation, config.value.as_deref().map(|value| (value, value.trim().parse::<i64>()))) {
         (DELETE, _) => Ok((name, None)),
         (SET, Some((_, Ok(bytes)))) if bytes >= 0 => Ok((name, Some(bytes.unsigned_abs()))),
         (SET, Some((value, _))) => {
-            invalid(format!("Invalid value {value} for configuration {name}: bytes a second, from 0 on, are expected."))
+            invalid(format!("Invalid value {value} for configuration {name}: expected a non-negative number of bytes per second."))
         }
-        _ => invalid(format!("{name} is no list: it is set or deleted.")),
+        _ => invalid(format!("{name} is not a list: it can only be set or deleted.")),
     }
 }
 
-/// Gives up a broker that is gone for good, and all records that only it had. Only an operator can order this.
+/// Declares a broker permanently lost, which discards all records that only that broker had. This happens only at an operator's request.
 async fn give_up(call: &Call, resource: &AlterConfigsResource, validate_only: bool) -> Outcome {
     let is_meant = |config: &AlterableConfig| config.config_operation == SET && config.value.as_deref() == Some("true");
     let broker = match (&resource.configs[..], resource.resource_name.parse()) {
         ([config], Ok(id)) if is_meant(config) => BrokerId(id),
         _ => {
-            let why = format!("{GIVEN_UP} is set to true on one broker, and with nothing else.");
+            let why = format!("{GIVEN_UP} must be set to true on one broker, without any other config.");
             return Err((ErrorCode::INVALID_REQUEST, why));
         }
     };
+
     let is_alive = call.context.is_alive(broker);
     let changed = call.context.controller.change(|controller| {
         let records = controller.decide_give_up(broker, is_alive).map_err(alter::refused)?;
@@ -111,7 +115,7 @@ async fn give_up(call: &Call, resource: &AlterConfigsResource, validate_only: bo
         call.audit_change(format_args!("given up: broker {broker}"));
         tracing::error!(
             broker = broker.0,
-            "a broker is given up for good, by an operator's word: partitions go on from what is left of them"
+            "an operator declared a broker permanently lost: its partitions continue from their remaining replicas"
         );
     }
     Ok(())

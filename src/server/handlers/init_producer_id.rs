@@ -1,4 +1,4 @@
-//! InitProducerId: gives a producer its id and epoch (KIP-98), and fences the last one of its transactional id.
+//! InitProducerId: assigns a producer id and epoch (KIP-98), and fences any previous producer with the same transactional id.
 
 use super::coordinator_topics::has_transactions;
 use crate::ids::ProducerIdentity;
@@ -10,7 +10,7 @@ use crate::protocol::value::Text;
 use crate::server::call::Call;
 use crate::server::error;
 
-/// The first version whose clients know `PRODUCER_FENCED`.
+/// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 4;
 const NO_PRODUCER_ID: i64 = -1;
 const NO_PRODUCER_EPOCH: i16 = -1;
@@ -29,6 +29,7 @@ pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducer
     if half_given {
         return failed(ErrorCode::INVALID_REQUEST);
     }
+
     if let Some(id) = &request.transactional_id {
         return match transactional(call, id, &request).await {
             Ok(producer) => InitProducerIdResponse {
@@ -39,7 +40,8 @@ pub async fn handle(call: &Call, request: InitProducerIdRequest) -> InitProducer
             Err(code) => failed(error::fenced(code, call.version() >= FENCED_FROM)),
         };
     }
-    // Without a transactional id there is nothing to continue: the producer gets a new id, even if it had one.
+
+    // A producer without a transactional id always gets a new producer id, even if the request contains its old one.
     match call.context.controller.producer_id().await {
         Ok(id) => InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() },
         Err(_) => failed(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
@@ -58,7 +60,7 @@ async fn transactional(call: &Call, id: &Text, request: &InitProducerIdRequest) 
         .then_some(ProducerIdentity::new(request.producer_id, request.producer_epoch));
     match call.context.transactions.ask(id, Request::Init { timeout_ms, expected }).await? {
         Answer::Producer(producer) => Ok(producer),
-        other => panic!("InitProducerId was told {other:?}"),
+        other => panic!("unexpected coordinator response to InitProducerId: {other:?}"),
     }
 }
 

@@ -10,14 +10,14 @@ use crate::protocol::value::Text;
 use crate::server::call::Call;
 use crate::server::memory::MemoryPermit;
 
-/// The first version in which a member without an id gets one, and has to join again with it (KIP-394).
+/// The first version in which a new member is assigned a member id and must rejoin with it (KIP-394).
 const MUST_KNOW_ID_FROM: i16 = 4;
 /// The first version in which the protocol's name may be null.
 const NULL_PROTOCOL_FROM: i16 = 7;
-/// The first version in which the group's leader can be told to keep the assignment (KIP-814).
+/// The first version in which the coordinator can tell the group leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// Protocols that a member may name: those of all members are compared. Clients have one to four.
+/// The maximum number of protocols per member. The limit bounds the cost of comparing the protocols of all members. Clients list one to four.
 const PROTOCOLS_MAX: usize = 100;
 
 /// Handles one JoinGroup request.
@@ -31,6 +31,7 @@ pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryP
         let error_code = if too_long { ErrorCode::INVALID_REQUEST } else { ErrorCode::INCONSISTENT_GROUP_PROTOCOL };
         return refused(version, request.member_id, error_code);
     }
+
     let client_id = Text::from(group::truncate_name(call.header.client_id.as_deref().unwrap_or_default()));
     let instance_id = request.group_instance_id.as_ref().map(Text::detached);
     let uuid = group::new_uuid(call);
@@ -47,7 +48,8 @@ pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryP
     let (session_timeout_ms, rebalance_timeout_ms) = (request.session_timeout_ms, request.rebalance_timeout_ms);
     let asked_id = member_id.clone();
     let group_id = id.clone();
-    // The answer may take minutes: the frame is freed now. Copies count as memory until the coordinator has decided.
+
+    // The response can take minutes, so free the frame now. Hold its memory permit until the coordinator has processed the copied data.
     drop(request);
     let held = std::mem::take(memory);
     let asked = group::ask(call, &group_id, false, move |turn, ticket| {
@@ -69,9 +71,10 @@ pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryP
         turn.shard.join(turn.now, &id, join, turn.out);
         drop(held);
     });
+
     let mut response = match asked.await {
         Ok(Answer::Join(response)) => response,
-        Ok(other) => panic!("a join was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to JoinGroup: {other:?}"),
         Err(error_code) => return refused(version, asked_id, error_code),
     };
     if response.error_code.is_error() {

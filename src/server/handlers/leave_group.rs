@@ -21,6 +21,7 @@ pub async fn handle(call: &Call, request: LeaveGroupRequest) -> LeaveGroupRespon
     } else {
         vec![(request.member_id.detached(), None)]
     };
+
     let named = members.clone();
     let asked = group::ask_as_member(call, &request.group_id, move |turn, ticket| {
         turn.shard.leave(turn.now, &id, ticket, &members, turn.out);
@@ -28,9 +29,10 @@ pub async fn handle(call: &Call, request: LeaveGroupRequest) -> LeaveGroupRespon
     let codes = match asked.await {
         Ok(Answer::Left(Some(codes))) => codes,
         Ok(Answer::Left(None)) => vec![ErrorCode::UNKNOWN_MEMBER_ID; named.len()],
-        Ok(other) => panic!("a leave was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to LeaveGroup: {other:?}"),
         Err(code) => return failed(code),
     };
+
     if !is_many {
         return failed(codes.first().copied().unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID));
     }

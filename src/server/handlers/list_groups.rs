@@ -20,16 +20,17 @@ pub async fn handle(call: &Call, request: ListGroupsRequest) -> ListGroupsRespon
         });
         match asked.await {
             Ok(Answer::Listed(listed)) => groups.extend(listed),
-            Ok(other) => panic!("a list was told {other:?}"),
+            Ok(other) => panic!("unexpected coordinator response to ListGroups: {other:?}"),
             // Another broker coordinates this partition.
             Err(ErrorCode::NOT_COORDINATOR) if call.context.node.has_peers() => {}
-            // Clients retry after this code. They ask every broker, so `NOT_COORDINATOR` would tell them nothing.
+            // Return a retriable error. `NOT_COORDINATOR` would be meaningless, because clients send ListGroups to every broker.
             Err(_) => {
                 let error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
                 return ListGroupsResponse { error_code, ..Default::default() };
             }
         }
     }
+
     let is_one_of = |filter: &[Text], value: &Text| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
     };

@@ -1,4 +1,4 @@
-//! ListOffsets: where partitions begin and end, and offsets by time.
+//! ListOffsets: returns the earliest or latest offset of partitions, or looks up offsets by timestamp.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,33 +16,33 @@ use crate::replica::Replica;
 use crate::server::call::Call;
 use crate::server::error;
 
-/// The first version whose answers carry leader epochs.
+/// The first version whose responses include leader epochs.
 const EPOCH_FROM: i16 = 4;
-/// The replica id that consumers send. With any other, a client may see what is not committed yet.
+/// The replica id that consumers send. A client with any other replica id can see offsets above the high watermark.
 const CONSUMER: i32 = -1;
-/// The replica id of Kafka's debugging consumer: the broker answers for its own replica, whether it leads or not.
+/// The replica id of Kafka's debugging consumer. For this id, the broker reports its own replica's offsets even if it is not the leader.
 const THIS_REPLICA: i32 = -2;
 const UNKNOWN: i64 = -1;
 
-/// What a timestamp asks for; those below 0 are special.
+/// The offset that a request's timestamp field selects. Negative timestamps are sentinel values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
     Latest,
     Earliest,
     MaxTimestamp,
-    /// The last offset that has moved to tiered storage, or the first that will. This broker has no such storage.
+    /// The last offset uploaded to tiered storage, or the first offset pending upload. Ottla has no tiered storage.
     Tiered,
     Time(Timestamp),
 }
 
 impl Wanted {
-    /// Returns `None` if the version does not have that timestamp.
+    /// Decodes the timestamp field. Returns `None` for a sentinel value that this API version does not support.
     fn from_wire(timestamp: i64, version: i16) -> Option<Self> {
         let (wanted, from) = match timestamp {
             -1 => (Self::Latest, 0),
             -2 => (Self::Earliest, 0),
             -3 => (Self::MaxTimestamp, 7),
-            // The start of what is on the broker's own disk, which is everything.
+            // The earliest local offset. Without tiered storage, it equals the earliest offset.
             -4 => (Self::Earliest, 8),
             -5 => (Self::Tiered, 9),
             -6 => (Self::Tiered, 11),
@@ -53,7 +53,7 @@ impl Wanted {
     }
 }
 
-/// What was found.
+/// The result of an offset lookup.
 struct Found {
     offset: i64,
     timestamp: i64,
@@ -68,6 +68,7 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
             *counts.entry((topic.name.clone(), partition.partition_index)).or_default() += 1;
         }
     }
+
     let mut places: HashMap<Text, usize> = HashMap::new();
     let mut topics: Vec<ListOffsetsTopicResponse> = Vec::new();
     for topic in request.topics {
@@ -78,7 +79,7 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
             topics.len() - 1
         });
         for asked in topic.partitions {
-            // A partition that is named more than once gets one answer, which is an error.
+            // A partition that is listed more than once gets a single `INVALID_REQUEST` result.
             let found = match (counts.remove(&(topic.name.clone(), asked.partition_index)), allowed) {
                 (None, _) => continue,
                 (_, Err(code)) => Err(code),
@@ -88,6 +89,7 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
             topics[place].partitions.push(answer(call, asked.partition_index, found));
         }
     }
+
     topics
         .sort_by_key(|topic| topic.partitions.iter().any(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     ListOffsetsResponse { topics, ..Default::default() }
@@ -127,6 +129,7 @@ async fn find(
     if replica_id != THIS_REPLICA {
         error::leader_epoch(marks.term, asked.current_leader_epoch)?;
     }
+
     let end = match replica_id {
         CONSUMER if read_committed => marks.last_stable(),
         CONSUMER => marks.high_watermark,

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: the moves of replicas that are under way (KIP-455).
+//! ListPartitionReassignments: lists the reassignments in progress (KIP-455).
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,9 @@ pub async fn handle(call: &Call, request: ListPartitionReassignmentsRequest) -> 
         let (error_message, topics) = (Some(why.into()), topics.collect());
         return ListPartitionReassignmentsResponse { error_code, error_message, topics, ..Default::default() };
     }
+
     let controller = &call.context.controller;
-    // A client that has begun a move at another broker must not be told that there is none.
+    // Catch up with the controller first, so that a client sees a reassignment that it just started through another broker.
     if !controller.catch_up_soon().await {
         let error_code = ErrorCode::NOT_CONTROLLER;
         call.context.metrics.error(call.header.api.key(), error_code.0);
@@ -37,6 +38,7 @@ pub async fn handle(call: &Call, request: ListPartitionReassignmentsRequest) -> 
             ..Default::default()
         };
     }
+
     let topics = controller.read(|controller| match &request.topics {
         None => all(controller),
         Some(topics) => topics.iter().filter_map(|topic| of_topic(controller, topic)).collect(),

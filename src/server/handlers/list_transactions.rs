@@ -49,13 +49,14 @@ async fn list(call: &Call, request: ListTransactionsRequest) -> Result<Vec<Trans
         producers: request.producer_id_filters.into_iter().collect(),
         longer_than_ms: request.duration_filter,
     });
+
     let (coordinators, mut all) = (&call.context.transactions.coordinators, Vec::new());
     for partition in coordinators.ids() {
         let filter = Arc::clone(&filter);
         let listed = coordinators.inspect(partition, move |turn| {
             turn.shard.all().filter(|(_, it)| filter.passes(it, turn.now.wall)).map(listed).collect::<Vec<_>>()
         });
-        // Clients retry after this code.
+        // Map every failure to an error code that clients retry.
         let listed = listed.await.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
         all.extend(
             listed

@@ -1,7 +1,6 @@
-//! Metadata: brokers and topics. A producer can also create a topic by asking for it.
+//! Metadata: describes brokers and topics, and can create missing topics automatically.
 //!
-//! If a new topic has its leaders soon enough, it is in the answer. Else the client is told that there is no such
-//! topic, as Kafka always tells it the first time, and asks again.
+//! An auto-created topic is included in the response if its leaders are elected in time. Otherwise the client gets `UNKNOWN_TOPIC_OR_PARTITION` and retries, as it always does after its first request to Kafka.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -24,11 +23,11 @@ use crate::server::call::Call;
 
 /// The version in which an empty list means all topics.
 const EMPTY_IS_ALL_IN: i16 = 0;
-/// The first version in which clients may ask by id (the two before only have the field).
+/// The first version that supports lookups by topic id. Versions 10 and 11 have the field but do not support it.
 const IDS_FROM: i16 = 12;
-/// The first version whose clients know `LISTENER_NOT_FOUND`.
+/// The first version that supports `LISTENER_NOT_FOUND`.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
-/// How long one request may take to create topics.
+/// The maximum time that one request spends on auto-creating topics.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Handles one Metadata request.
@@ -44,6 +43,7 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
     {
         return invalid(topics);
     }
+
     let mut topics = match listed {
         None => all(call),
         Some(listed) if listed.iter().any(|topic| topic.topic_id != TopicId::ZERO) => by_id(call, &listed),
@@ -57,6 +57,7 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
         }
     }
     topics.sort_by_key(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+
     let context = &call.context;
     let mut brokers = Vec::new();
     for broker in context.brokers() {
@@ -79,7 +80,7 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
     response
 }
 
-/// Has the partitions of a broker without this listener wait: their client could not reach it.
+/// Reports the partitions led by `broker` as leaderless. Used when that broker does not have the client's listener, so the client could not reach it.
 fn hide_leader(call: &Call, topics: &mut [MetadataResponseTopic], broker: i32) {
     let knows_code = call.version() >= LISTENER_NOT_FOUND_FROM;
     let code = if knows_code { ErrorCode::LISTENER_NOT_FOUND } else { ErrorCode::LEADER_NOT_AVAILABLE };
@@ -93,7 +94,7 @@ fn told(broker: BrokerEndpoint) -> MetadataResponseBroker {
     MetadataResponseBroker { node_id: id.0, host, port, rack }
 }
 
-/// Returns the answer to a request that is invalid as a whole.
+/// Returns the response that fails every requested topic with `INVALID_REQUEST`.
 fn invalid(topics: &[MetadataRequestTopic]) -> MetadataResponse {
     let topics = topics.iter().map(|topic| MetadataResponseTopic {
         error_code: ErrorCode::INVALID_REQUEST,
@@ -104,15 +105,14 @@ fn invalid(topics: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// Returns all topics, without the partitions that wait for their first leader. Some clients (kafkajs) fail on one such
-/// partition, even if they do not use its topic.
+/// Returns all topics, omitting partitions that have not elected their first leader yet. Some clients (kafkajs) fail on any leaderless partition, even in a topic that they do not use.
 fn all(call: &Call) -> Vec<MetadataResponseTopic> {
     let views: Vec<_> = call
         .context
         .controller
         .read(|controller| controller.topics().map(|topic| TopicView::of(controller, topic)).collect());
     let mut seen: Vec<_> = views.into_iter().filter(|view| call.sees_topic(&view.name)).collect();
-    // The states of partitions are kept by id. In that order, each look-up finds in the cache what the last one read.
+    // Partition state is stored by topic id, so lookups in id order have better cache locality.
     seen.sort_unstable_by_key(|view| view.id);
     let served = seen.into_iter().map(|view| describe_some(call, view, |stands| !stands.awaits_first_leader));
     let mut topics: Vec<_> = served.filter(|topic| !topic.partitions.is_empty()).collect();
@@ -152,6 +152,7 @@ async fn by_name(call: &Call, listed: Vec<MetadataRequestTopic>, may_create: boo
             topics.push(MetadataResponseTopic { error_code, name: Some(name), ..Default::default() });
             continue;
         }
+
         let is_creating = may_create && (auto_create || *name == *OFFSETS_TOPIC);
         let found = match view(call, &name) {
             Some(view) => Ok(view),
@@ -159,7 +160,7 @@ async fn by_name(call: &Call, listed: Vec<MetadataRequestTopic>, may_create: boo
                 Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             }
             None if check_name(&name).is_err() => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
-            // Monitoring tools (Burrow) may ask before there is a group. `auto_create` does not matter here.
+            // Monitoring tools such as Burrow may request the offsets topic before any group exists. Create it regardless of `auto_create`.
             None if may_create && *name == *OFFSETS_TOPIC => {
                 match coordinator_topics::create(call, OFFSETS_TOPIC).await {
                     Ok(()) => view(call, &name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),

@@ -1,6 +1,6 @@
-//! One file for each API: a request in, its response out.
+//! The request handlers, one file per Kafka API.
 //!
-//! Handlers only translate: the controller's state machine decides about topics and configs.
+//! Handlers only translate between the wire protocol and the broker. Decisions about topics and configs are made by the controller's state machine.
 
 mod access;
 pub mod add_offsets_to_txn;

@@ -1,4 +1,4 @@
-//! OffsetCommit: commits a group's offsets for topics that exist, with no more metadata than allowed.
+//! OffsetCommit: commits a group's offsets after checking that the partitions exist and that the metadata is within the size limit.
 
 use super::group;
 use crate::ids::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
@@ -14,14 +14,14 @@ use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::protocol::value::Text;
 use crate::server::call::Call;
 
-/// The most metadata that a client may store with an offset: Kafka's `offset.metadata.max.bytes`.
+/// The maximum size of the metadata stored with an offset (Kafka's `offset.metadata.max.bytes`).
 const METADATA_BYTES_MAX: usize = 4096;
-/// The first version whose clients know the errors for member epochs and for missing groups.
+/// The first version that supports the error codes for stale member epochs and unknown groups.
 const MEMBER_EPOCHS_FROM: i16 = 9;
-/// The first version that names topics by id (KIP-848).
+/// The first version that identifies topics by id (KIP-848).
 const IDS_FROM: i16 = 10;
 
-/// Topics, partitions and offsets.
+/// The offsets to commit, as (topic, partition, offset).
 pub(super) type Offsets = Vec<(Text, PartitionIndex, Committed)>;
 
 /// Handles one OffsetCommit request.
@@ -37,7 +37,7 @@ pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitRe
     OffsetCommitResponse { topics, ..Default::default() }
 }
 
-/// Returns the answer that has this error for every partition.
+/// Returns response topics in which every partition has `error_code`.
 pub(super) fn refuse_all(asked: &[OffsetCommitRequestTopic], error_code: ErrorCode) -> Vec<OffsetCommitResponseTopic> {
     let refused = |it: &OffsetCommitRequestPartition| OffsetCommitResponsePartition {
         partition_index: it.partition_index,
@@ -51,7 +51,7 @@ pub(super) fn refuse_all(asked: &[OffsetCommitRequestTopic], error_code: ErrorCo
     topics.collect()
 }
 
-/// Returns the offsets that may be committed, and an answer with the errors of the others.
+/// Validates the requested offsets. Returns the offsets that may be committed, and response topics with the errors for the others.
 pub(super) async fn check_all(
     call: &Call,
     asked: &[OffsetCommitRequestTopic],
@@ -60,8 +60,9 @@ pub(super) async fn check_all(
 ) -> (Offsets, Vec<OffsetCommitResponseTopic>) {
     let now = call.context.clock.now();
     let expires = (retention_ms >= 0).then(|| Timestamp(now.0.saturating_add(retention_ms)));
-    // If this broker cannot catch up, it answers that new topics are unknown, and clients commit again.
+    // If this broker cannot catch up with the controller, it reports new topics as unknown and the client retries the commit.
     group::knows_topics(call, || asked.iter().all(|topic| is_known(call, topic, by_id))).await;
+
     let mut names = group::Names::default();
     let mut offsets = Vec::new();
     let mut topics: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(asked.len());

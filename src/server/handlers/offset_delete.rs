@@ -18,6 +18,7 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
     if request.group_id.is_empty() {
         return OffsetDeleteResponse { error_code: ErrorCode::INVALID_GROUP_ID, ..Default::default() };
     }
+
     let id = request.group_id.detached();
     let allowed: Vec<_> = request.topics.iter().map(|topic| call.check_topic(Operation::Read, &topic.name)).collect();
     let wanted: Vec<(Text, Vec<PartitionIndex>)> = request
@@ -30,6 +31,7 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
             (topic.name.detached(), partitions.filter(|partition| is_there(call, topic_id, *partition)).collect())
         })
         .collect();
+
     let asked = group::ask(call, &request.group_id, true, move |turn, ticket| {
         turn.shard.delete_offsets(&id, &wanted, turn.committed, ticket, turn.out);
     });
@@ -38,8 +40,9 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
         Ok(Answer::Deleted(Err(error_code))) | Err(error_code) => {
             return OffsetDeleteResponse { error_code, ..Default::default() };
         }
-        Ok(other) => panic!("an offset delete was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to OffsetDelete: {other:?}"),
     };
+
     let topics = request.topics.into_iter().zip(codes).zip(allowed).map(|((topic, code), allowed)| {
         let topic_id = call.context.controller.topic_id(&topic.name);
         let partitions = topic.partitions.into_iter().map(|partition| {

@@ -1,4 +1,4 @@
-//! OffsetFetch: committed offsets. Those of a deleted topic do not count for a new one of its name.
+//! OffsetFetch: returns committed offsets. Offsets committed for a deleted topic do not apply to a new topic with the same name.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -20,19 +20,19 @@ use crate::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use crate::protocol::value::Text;
 use crate::server::call::Call;
 
-/// The first version that asks for several groups (KIP-709).
+/// The first version that supports several groups per request (KIP-709).
 const GROUPS_FROM: i16 = 8;
-/// The first version that names topics by id (KIP-848).
+/// The first version that identifies topics by id (KIP-848).
 const IDS_FROM: i16 = 10;
-/// Stand for no offset and no epoch.
+/// The sentinel values for "no committed offset" and "no leader epoch".
 const NONE: i64 = -1;
 const NO_EPOCH: i32 = -1;
-/// What librdkafka takes for "as committed": it then asks again and does not begin at `auto.offset.reset`.
+/// librdkafka's sentinel for "use the committed offset". It makes librdkafka retry the request instead of applying `auto.offset.reset`.
 const AS_COMMITTED: i64 = -1000;
-/// The code while this broker cannot tell whether an offset's topic was deleted or is new. All clients retry after it.
+/// The error code returned while this broker cannot tell whether an offset's topic was deleted or was just created. All clients retry on this code.
 const NOT_CAUGHT_UP: ErrorCode = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
 
-/// The partitions that a client asks for, by topic; `None` for all.
+/// The requested partitions by topic, or `None` for all partitions.
 type Wanted = Option<Vec<(Text, Vec<i32>)>>;
 
 /// Handles one OffsetFetch request.
@@ -41,12 +41,13 @@ pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResp
     if call.version() >= GROUPS_FROM {
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut seen = HashSet::new();
-        // A group that is named twice is answered once: an answer may be large.
+        // Return each group only once even if it is listed repeatedly, because a result can be large.
         for group in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
             groups.push(of_group(call, group, stable).await);
         }
         return OffsetFetchResponse { groups, ..Default::default() };
     }
+
     let named = |topic: OffsetFetchRequestTopic| (topic.name.detached(), topic.partition_indexes);
     let wanted: Wanted = request.topics.map(|topics| topics.into_iter().map(named).collect());
     let group = OffsetFetchRequestGroup { group_id: request.group_id, ..Default::default() };
@@ -56,7 +57,7 @@ pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResp
     }
     match fetch(call, &group, wanted.clone(), stable).await {
         Ok(topics) => OffsetFetchResponse { topics, ..Default::default() },
-        // Version 1 has no other place for an error.
+        // Also set the error on each partition, because version 1 has no top-level error code.
         Err(error_code) => OffsetFetchResponse { error_code, topics: failed(wanted, error_code), ..Default::default() },
     }
 }
@@ -70,6 +71,7 @@ async fn of_group(call: &Call, mut group: OffsetFetchRequestGroup, stable: bool)
     if call.version() >= IDS_FROM && !group::knows_topics(call, || topics.iter().flatten().all(is_known)).await {
         return refused(group.group_id, NOT_CAUGHT_UP, topics);
     }
+
     let again = topics.clone();
     let mut asked = Asked::default();
     let wanted = topics.map(|topics| asked.names(call, topics));
@@ -81,8 +83,9 @@ async fn of_group(call: &Call, mut group: OffsetFetchRequestGroup, stable: bool)
     }
 }
 
-/// Returns the answer that refuses a whole group. After "not here" or "not now", librdkafka asks again only for
-/// partitions that the answer names, and reads no others before a rebalance. Other clients stop at the group's error.
+/// Returns the response for a group-level error.
+///
+/// For retriable errors, the response also lists the requested partitions: librdkafka retries only the listed partitions and does not consume the others until the next rebalance. Other clients look only at the group's error code.
 fn refused(
     group_id: Text,
     error_code: ErrorCode,
@@ -109,7 +112,7 @@ fn refused(
     OffsetFetchResponseGroup { group_id, error_code, topics: topics.collect() }
 }
 
-/// The topics that a client asks for by id.
+/// Translates between the topic ids in a request and the topic names that the coordinator uses.
 #[derive(Default)]
 struct Asked {
     names: group::Names,
@@ -120,7 +123,7 @@ struct Asked {
 }
 
 impl Asked {
-    /// Returns the wanted partitions by topic name.
+    /// Returns the requested partitions keyed by topic name.
     fn names(&mut self, call: &Call, topics: Vec<OffsetFetchRequestTopics>) -> Vec<(Text, Vec<i32>)> {
         let mut wanted = Vec::with_capacity(topics.len());
         for topic in topics {
@@ -136,12 +139,12 @@ impl Asked {
         wanted
     }
 
-    /// Returns what was found, then the unknown topics. If the client asked for all, ids are looked up by name.
+    /// Builds the response topics: first the topics in `found`, then the unknown ones. If the client requested all topics, their ids are looked up by name.
     fn answer(self, call: &Call, found: Vec<OffsetFetchResponseTopic>) -> Vec<OffsetFetchResponseTopics> {
         let mut ids = self.ids.into_iter();
         let found = found.into_iter().filter_map(|OffsetFetchResponseTopic { name, partitions }| {
             let topic_id = match call.version() >= IDS_FROM {
-                // A topic that was deleted meanwhile has no id, and is left out.
+                // Omit a topic that was deleted in the meantime, because it no longer has an id.
                 true => ids.next().or_else(|| call.context.controller.topic_id(&name))?,
                 false => TopicId::ZERO,
             };
@@ -163,8 +166,7 @@ impl Asked {
     }
 }
 
-/// Asks the group's coordinator for the offsets of `wanted`, in its order. The topics in `group` do not count. With
-/// `stable`, an offset that a transaction may still change is an error, after which the client asks again (KIP-447).
+/// Fetches the offsets of `wanted` from the group coordinator, in request order. The topic list in `group` is ignored. If `stable` is set, an offset with a pending transactional commit returns an error that the client retries (KIP-447).
 async fn fetch(
     call: &Call,
     group: &OffsetFetchRequestGroup,
@@ -185,8 +187,9 @@ async fn fetch(
     });
     let mut found = match asked.await.map_err(told)? {
         Answer::Fetched(found) => found?,
-        other => panic!("an offset fetch was told {other:?}"),
+        other => panic!("unexpected coordinator response to OffsetFetch: {other:?}"),
     };
+
     let is_of_another = |(topic, _, committed): &Found| {
         let of = committed.as_ref().and_then(|committed| committed.topic);
         of.is_some() && of != call.context.controller.topic_id(topic)
@@ -195,6 +198,7 @@ async fn fetch(
         return Err(NOT_CAUGHT_UP);
     }
     found.iter_mut().filter(|found| is_of_another(found)).for_each(|(_, _, committed)| *committed = None);
+
     let unstable = unstable.await.unwrap_or_default();
     let Some(shape) = shape else {
         return Ok(all(found, &unstable).into_iter().filter(|topic| call.sees_topic(&topic.name)).collect());
@@ -213,7 +217,7 @@ async fn fetch(
     Ok(shape.into_iter().map(topic).collect())
 }
 
-/// Java consumers up to 3.8 fail on `COORDINATOR_NOT_AVAILABLE`. On `NOT_COORDINATOR` they look for it and retry.
+/// Replaces `COORDINATOR_NOT_AVAILABLE` with `NOT_COORDINATOR`. Java consumers up to 3.8 fail on the former, but rediscover the coordinator and retry on the latter.
 fn told(error_code: ErrorCode) -> ErrorCode {
     if error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE { ErrorCode::NOT_COORDINATOR } else { error_code }
 }
@@ -221,7 +225,7 @@ fn told(error_code: ErrorCode) -> ErrorCode {
 type Unstable = BTreeSet<(Text, PartitionIndex)>;
 type Found = (Text, PartitionIndex, Option<Committed>);
 
-/// Groups all offsets by topic, in the order in which they come. Offsets of deleted topics are left out.
+/// Groups all offsets by topic, preserving their order. Omits the offsets of deleted topics.
 fn all(found: Vec<Found>, unstable: &Unstable) -> Vec<OffsetFetchResponseTopic> {
     let mut topics: Vec<OffsetFetchResponseTopic> = Vec::new();
     for (name, partition, committed) in found.into_iter().filter(|(_, _, committed)| committed.is_some()) {

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where a leader epoch ends (KIP-320), so that a consumer notices if its position was truncated.
+//! OffsetForLeaderEpoch: returns the end offset of a leader epoch, which lets a consumer detect log truncation (KIP-320).
 
 use crate::ids::{PartitionId, PartitionIndex, Term, TopicId};
 use crate::machine::access::Operation;

@@ -1,14 +1,14 @@
-//! Runs blocking work on the disk's threads.
+//! Runs blocking work on the disk I/O threads.
 
 use crate::log::disk::Lane;
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::blocking;
 use crate::server::call::Call;
 
-/// Runs work that a client waits for on the disk's threads.
+/// Runs blocking work for a client request on the disk I/O threads.
 ///
 /// # Errors
-/// If those threads have ended: the broker is stopping, and the client asks another one.
+/// Returns `NOT_LEADER_OR_FOLLOWER` if the threads have exited because the broker is shutting down, so that the client retries on another broker.
 pub(super) async fn on_disk<T: Send + 'static>(
     call: &Call,
     work: impl FnOnce() -> T + Send + 'static,

@@ -1,4 +1,4 @@
-//! Produce: checks what needs no state, then the partition's leader decides. The reply waits for what `acks` promises.
+//! Produce: runs the stateless checks on each batch and submits it to the partition leader, which runs the stateful checks. The response waits for the guarantee that `acks` requests.
 
 use std::collections::BTreeSet;
 
@@ -27,23 +27,23 @@ use crate::server::error;
 use crate::server::memory::MemoryPermit;
 use crate::server::reply::{ConnectionError, Reply, Slot};
 
-/// The first version that names topics by id (KIP-516).
+/// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
 
-/// The acks of a client that wants its records on all replicas in sync.
+/// The `acks` value for `acks=all`.
 const ALL: i16 = -1;
 
-/// After a batch that unpacks to so many bytes or is refused, other tasks get their turn. A request may have thousands.
+/// The handler yields to other tasks after a batch that decompresses to at least this many bytes or is rejected. One request can contain thousands of batches.
 const YIELD_FROM: usize = 16 << 10;
 
-/// The outcome for one partition's batch, as far as it is known.
+/// The result for one partition's batch, which is either final or still pending.
 enum Outcome {
     Known(Box<PartitionProduceResponse>),
     Pending {
         id: PartitionId,
         append_time: i64,
         log_start: Offset,
-        /// How many replicas must have the batch (`min.insync.replicas`), if that is more than one.
+        /// The number of replicas that must have the batch (`min.insync.replicas`). Checked only if greater than one.
         needed: usize,
         appended: Appended,
     },
@@ -52,7 +52,7 @@ enum Outcome {
 /// Handles one Produce request: submits its batches in order, and reserves the reply's slot.
 ///
 /// # Errors
-/// If the body is malformed.
+/// Fails if the request body is malformed.
 pub async fn handle(
     call: &Call,
     body: Bytes,
@@ -63,6 +63,7 @@ pub async fn handle(
     let request = decode_request::<ProduceRequest>(body, call.version())?;
     let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     call.context.request_memory.grow_for_answers(memory, partitions).await?;
+
     let acks = request.acks;
     // As in Kafka, the client's timeout limits the wait for other replicas, not the leader's own append.
     let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
@@ -70,10 +71,11 @@ pub async fn handle(
     let allowed = request.transactional_id.as_ref().map_or(Ok(()), |id| call.check_transaction(Operation::Write, id));
     let found: Vec<_> = request.topic_data.iter().map(|topic| allowed.and_then(|()| find(call, topic))).collect();
     let admissions = match &request.transactional_id {
-        // Boxed, so that other requests do not carry its size. The connection's next request waits, and keeps its order.
+        // Box the future so that non-transactional requests do not pay for its size. Awaiting it here blocks the connection's next request, which preserves ordering.
         Some(id) => Box::pin(Admissions::ask(call, id, transactional_batches(&request, &found))).await,
         None => Admissions::default(),
     };
+
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for (topic, found) in
         request.topic_data.into_iter().zip(found).filter(|(topic, _)| !topic.partition_data.is_empty())
@@ -93,6 +95,7 @@ pub async fn handle(
         }
         topics.push((topic.name, topic.topic_id, outcomes));
     }
+
     let call = call.clone();
     Ok(Slot::later(async move {
         let mut response = ProduceResponse::default();
@@ -107,7 +110,7 @@ pub async fn handle(
     }))
 }
 
-/// A topic that the client may write to, and whether it is an internal one.
+/// The id of a topic that the client is authorized to write to, and whether the topic is internal.
 type Found = Result<(TopicId, bool), ErrorCode>;
 
 fn find(call: &Call, topic: &TopicProduceData) -> Found {
@@ -122,7 +125,7 @@ fn find(call: &Call, topic: &TopicProduceData) -> Found {
     Ok((topic.topic_id, call.context.controller.read(name_is_internal).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?))
 }
 
-/// The partitions for which a request has a transactional batch, each with its header, which is not checked yet.
+/// Returns the partition and header of each transactional batch in a request. The headers are not validated yet.
 fn transactional_batches(request: &ProduceRequest, found: &[Found]) -> Vec<(PartitionId, BatchHeader)> {
     let mut batches = Vec::new();
     for (data, found) in request.topic_data.iter().zip(found) {
@@ -145,9 +148,10 @@ fn finish(call: &Call, acks: i16, mut response: ProduceResponse) -> Reply {
         call.context.metrics.error(call.header.api.key(), code.0);
     }
     if acks == 0 {
-        // A client that wants no reply learns of an error when the connection is closed.
+        // With `acks=0` there is no response, so closing the connection is the only way to signal an error.
         return if codes().any(|code| code.is_error()) { Reply::Close } else { Reply::Nothing };
     }
+
     let moved = codes().any(|code| code == ErrorCode::NOT_LEADER_OR_FOLLOWER || code == ErrorCode::FENCED_LEADER_EPOCH);
     if moved && call.version() >= 10 {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
@@ -179,6 +183,7 @@ async fn submit(
         let response = failed(index, error::missing_partition(&call.context, id));
         return known(hint(call, id, response));
     };
+
     let bytes = data.records.map(|records| records.into_bytes()).unwrap_or_default();
     let config = replica.config();
     let needed = if acks == ALL { required_replicas(call, id, config.min_insync_replicas) } else { 0 };
@@ -190,6 +195,7 @@ async fn submit(
         Ok(checked) => checked,
         Err(refused) => return known(refused.response(index)),
     };
+
     let admission = match admissions.of(id, &header) {
         Ok(admission) => admission,
         Err(code) => {
@@ -203,6 +209,7 @@ async fn submit(
         replica.send_back(&header);
         return known(failed(index, ErrorCode::NOT_ENOUGH_REPLICAS));
     }
+
     call.context.metrics.produced(u64::try_from(batch.len()).unwrap_or(u64::MAX));
     call.context.metrics.produce_records.inc_by(u64::try_from(header.record_count).unwrap_or(0));
     let log_start = replica.log_start();
@@ -210,7 +217,7 @@ async fn submit(
     Outcome::Pending { id, append_time, log_start, needed, appended }
 }
 
-/// Returns how many replicas must have a batch: as many as configured, or all if there are fewer.
+/// Returns the number of replicas that must have a batch: `min.insync.replicas`, capped at the replication factor.
 fn required_replicas(call: &Call, id: PartitionId, configured: i64) -> usize {
     let configured = usize::try_from(configured).unwrap_or(0);
     if configured <= 1 {
@@ -219,7 +226,7 @@ fn required_replicas(call: &Call, id: PartitionId, configured: i64) -> usize {
     configured.min(call.context.controller.read(|controller| controller.replicas(id).map_or(0, <[_]>::len)))
 }
 
-/// Adds the partition's leader to a response that sends the client there.
+/// Adds the current leader to a `NOT_LEADER_OR_FOLLOWER` response (KIP-951).
 fn hint(call: &Call, id: PartitionId, mut response: PartitionProduceResponse) -> PartitionProduceResponse {
     if call.version() >= 10 && response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
         let (leader_id, leader_epoch) = call.context.leader_hint(id);
@@ -240,9 +247,10 @@ async fn await_outcome(call: &Call, outcome: Outcome, deadline: Option<Instant>)
         Waited::Outcome(submitted) => submitted,
         // The batch may still be committed; an idempotent producer finds out when it retries.
         Waited::TimeUp => return failed(partition, ErrorCode::REQUEST_TIMED_OUT),
-        // The client looks for the new leader.
+        // This error makes the client look up the new leader.
         Waited::CutOff => Err(SubmitError::Unknown),
     };
+
     match submitted {
         Ok(submitted) => {
             if needed > 1 && !appended.is_held_by(needed, deadline).await {

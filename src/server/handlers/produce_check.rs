@@ -1,4 +1,4 @@
-//! What Produce checks and sometimes rewrites in a batch. It needs the topic's configs but not the partition's state.
+//! Validates produced batches and rewrites them if needed. These checks depend on the topic's configs but not on the partition's state.
 
 use std::ops::RangeInclusive;
 
@@ -16,37 +16,36 @@ use crate::protocol::value::Text;
 use crate::server::error;
 use crate::server::handlers::batch_sampler::BatchSampler;
 
-/// `log_append_time` of a batch that keeps its producer's times.
+/// The `log_append_time` of a batch that keeps the producer's timestamps.
 const NO_APPEND_TIME: i64 = -1;
-/// Stands for the time of a record that has none.
+/// The sentinel timestamp of a record without a timestamp.
 const NO_TIME: i64 = -1;
-/// The first version in which clients know zstd (KIP-110).
+/// The first version that supports zstd (KIP-110).
 const ZSTD_FROM: i16 = 7;
-/// What a batch may unpack to, which limits the time of its check. It is so much, or this multiple of
-/// `max.message.bytes` if that is more, but no more than the last.
+/// The limit on a batch's decompressed size, which bounds validation time. It is `max.message.bytes` times `UNPACKED_FACTOR`, clamped between `UNPACKED_BYTES` and `UNPACKED_BYTES_MAX`.
 const UNPACKED_BYTES: usize = 64 << 20;
 const UNPACKED_FACTOR: usize = 64;
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
-/// Invalid records that one answer names. A small compressed batch can hold millions, which would take gigabytes.
+/// The maximum number of record errors in one response. A small compressed batch can hold millions of invalid records, and listing them all would take gigabytes.
 const RECORDS_NAMED_MAX: usize = 1000;
 
-/// A batch that may be submitted.
+/// A validated batch that is ready to be submitted.
 #[derive(Debug)]
 pub(super) struct Checked {
     pub(super) batch: Bytes,
     pub(super) header: BatchHeader,
-    /// The time of the batch's arrival, if its topic uses that.
+    /// The log append time if the topic uses `LogAppendTime`, or -1 otherwise.
     pub(super) append_time: i64,
-    /// How many bytes were unpacked.
+    /// The number of bytes that were decompressed during validation.
     pub(super) unpacked_bytes: usize,
 }
 
-/// A batch that failed a check.
+/// The error for a batch that failed validation.
 #[derive(Debug)]
 pub(super) struct Refused {
     code: ErrorCode,
     message: String,
-    /// The invalid records and what is wrong with them, for `record_errors` (KIP-467).
+    /// The index and error message of each invalid record, for `record_errors` (KIP-467).
     records: Vec<(i32, Text)>,
 }
 
@@ -55,7 +54,7 @@ impl Refused {
         Self { code, message: message.into(), records: Vec::new() }
     }
 
-    /// Returns the answer for the client.
+    /// Converts the error into the partition's response.
     pub(super) fn response(self, index: i32) -> PartitionProduceResponse {
         let record_errors = self
             .records
@@ -69,7 +68,7 @@ impl Refused {
     }
 }
 
-/// The answer for a partition whose batch was not appended.
+/// Returns the error response for a partition whose batch was not appended.
 pub(super) fn failed(index: i32, error_code: ErrorCode) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
@@ -87,7 +86,7 @@ impl From<BatchError> for Refused {
     }
 }
 
-/// Checks one partition's bytes, for a request of `version` that arrived at `now` over the connection of `samples`.
+/// Validates one partition's batch. `version` is the request's API version, `now` is its arrival time, and `samples` is the connection's sampler.
 pub(super) fn check(
     config: &TopicConfig,
     version: i16,
@@ -105,9 +104,10 @@ pub(super) fn check(
 
     let has_client_times = config.timestamp_type == TimestampType::CreateTime;
     if has_client_times && sent.is_log_append_time() {
-        let message = "Invalid timestamp type: a client's batch cannot carry the time of its arrival.";
+        let message = "Invalid timestamp type: a producer must not set the timestamp type to LogAppendTime.";
         return Err(Refused::new(ErrorCode::INVALID_TIMESTAMP, message));
     }
+
     let max_packed = usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX);
     let max_unpacked = max_packed.saturating_mul(UNPACKED_FACTOR).clamp(UNPACKED_BYTES, UNPACKED_BYTES_MAX);
     let max_unpacked = max_unpacked.max(max_packed);
@@ -123,7 +123,8 @@ pub(super) fn check(
     let unpacked_bytes = if codec == Compression::None { 0 } else { looked_bytes };
     let bytes = if looked.is_numbered { bytes } else { renumber(&sent, codec, &bytes, max_unpacked)? };
     let newest = looked.newest()?;
-    // Some clients omit the largest time (-1) or send a wrong one, but retention and lookups by time rely on it.
+
+    // Recompute the max timestamp. Some clients omit it (-1) or send a wrong value, but retention and timestamp lookups rely on it.
     let header = match config.timestamp_type {
         TimestampType::CreateTime => BatchHeader { max_timestamp: newest, ..sent },
         TimestampType::LogAppendTime => sent.with_log_append_time(now.0),
@@ -137,13 +138,14 @@ pub(super) fn check(
         None if header == sent => bytes,
         None => assemble(&header, &bytes[HEADER_BYTES..])?,
     };
-    // The batch may have grown.
+
+    // Check the size again, because rewriting may have made the batch larger.
     check_size(config, batch.len())?;
     Ok(Checked { header: BatchHeader::parse(&batch)?, batch, append_time, unpacked_bytes })
 }
 
 fn check_size(config: &TopicConfig, size: usize) -> Result<(), Refused> {
-    let size = i64::try_from(size).expect("a length fits");
+    let size = i64::try_from(size).expect("a length fits in an i64");
     if size > config.max_message_bytes {
         let max = config.max_message_bytes;
         let message =
@@ -163,21 +165,21 @@ fn assemble(header: &BatchHeader, records: &[u8]) -> Result<Bytes, Refused> {
     batch::assemble(header, records).ok_or_else(too_large)
 }
 
-/// Numbers a batch's records from 0, which some clients (KafkaEx, early Sarama) leave to the broker.
+/// Rewrites a batch's offset deltas to count from 0. Some clients (KafkaEx, early Sarama) leave this to the broker.
 fn renumber(header: &BatchHeader, codec: Compression, bytes: &Bytes, max_unpacked: usize) -> Result<Bytes, Refused> {
     let plain = codec.decompress(&bytes.slice(HEADER_BYTES..), max_unpacked).map_err(BatchError::from)?;
-    let records = renumbered(&plain).expect("they have been looked through");
+    let records = renumbered(&plain).expect("the records were already validated");
     assemble(header, &codec.compress(&records))
 }
 
-/// What the check has found so far of a batch's records.
+/// The state accumulated while validating a batch's records.
 struct RecordChecks {
     needs_keys: bool,
-    /// The times that records may have: any, if the broker sets them.
+    /// The allowed range of record timestamps. It is unbounded if the topic uses `LogAppendTime`.
     allowed: RangeInclusive<i64>,
     base_timestamp: i64,
     index: i32,
-    /// Whether the records' offsets count from 0.
+    /// Whether the offset deltas are consecutive and start at 0.
     is_numbered: bool,
     newest: i64,
     without_key: Vec<i32>,
@@ -205,7 +207,7 @@ impl RecordChecks {
         }
     }
 
-    /// Whether the topic's configs or the header's largest time make a check of each record necessary.
+    /// Returns whether the topic's configs or the header's max timestamp require validating every record.
     fn is_needed(&self, config: &TopicConfig, header: &BatchHeader) -> bool {
         let asks_of_each = self.needs_keys
             || config.timestamp_type == TimestampType::LogAppendTime
@@ -228,7 +230,7 @@ impl RecordChecks {
         self.index += 1;
     }
 
-    /// Returns the largest time, if no record is invalid.
+    /// Returns the maximum record timestamp, or an error if any record is invalid.
     fn newest(self) -> Result<i64, Refused> {
         if !self.out_of_range.is_empty() {
             let (earliest, latest) = self.allowed.into_inner();
@@ -261,7 +263,7 @@ mod tests {
 
     const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-    /// Checks the first batch of a connection.
+    /// Validates a batch as if it were the first one on its connection.
     fn check(config: &TopicConfig, version: i16, bytes: Bytes, now: Timestamp) -> Result<Checked, Refused> {
         super::check(config, version, bytes, now, &BatchSampler::default())
     }
@@ -306,7 +308,7 @@ mod tests {
         assert_eq!(refused.response(0).record_errors.len(), RECORDS_NAMED_MAX);
     }
 
-    /// A batch whose records have these times, and whose header says that the largest is `max`.
+    /// Builds a batch with the given record timestamps and with `max` as the header's max timestamp.
     fn timed(codec: Compression, times: &[i64], max: i64) -> Bytes {
         let mut builder = BatchBuilder::new(codec);
         for timestamp in times {
@@ -339,7 +341,7 @@ mod tests {
         let config = config(&[("message.timestamp.before.max.ms", "1000")]);
         let times = [NOW.0, NOW.0 - 1001, -1, NOW.0 - 1000, NOW.0 + 3_600_001];
         for codec in Compression::ALL {
-            let refused = check(&config, 9, timed(codec, &times, NOW.0), NOW).expect_err("two are out of range");
+            let refused = check(&config, 9, timed(codec, &times, NOW.0), NOW).expect_err("two timestamps are out of range");
             let response = refused.response(0);
             assert_eq!(response.error_code, ErrorCode::INVALID_TIMESTAMP, "{codec}");
             assert_eq!(response.record_errors.iter().map(|record| record.batch_index).collect::<Vec<_>>(), [1, 4]);
@@ -373,8 +375,8 @@ mod tests {
         let unpacked = |config: &TopicConfig, batch: &Bytes| {
             super::check(config, 9, batch.clone(), NOW, &samples).expect("accepted").unpacked_bytes > 0
         };
-        assert!(!unpacked(&config(&[]), &lying), "one of those that are taken as they are");
-        assert!(unpacked(&config(&[]), &timed(Compression::Zstd, &[NOW.0; 3], -1)), "the largest time is not there");
+        assert!(!unpacked(&config(&[]), &lying), "a batch outside the sample is not decompressed");
+        assert!(unpacked(&config(&[]), &timed(Compression::Zstd, &[NOW.0; 3], -1)), "the max timestamp is missing");
         for set in [
             ("message.timestamp.type", "LogAppendTime"),
             ("message.timestamp.before.max.ms", "86400000"),
@@ -402,7 +404,7 @@ mod tests {
                 builder.push(&NewRecord { timestamp: NOW.0, key: None, value: Some(value), headers: &[("h", None)] });
             }
             let counted = builder.build();
-            // Offset deltas take one byte, behind a length of one to three, the attributes and the time.
+            // Zero each offset delta. It is the single byte after the record length (1 to 3 bytes), the attributes and the timestamp delta.
             let mut records = counted[HEADER_BYTES..].to_vec();
             let mut at = 0;
             for _ in 0..3 {

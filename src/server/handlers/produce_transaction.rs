@@ -1,4 +1,4 @@
-//! Whether the transactional batches of a Produce request belong to an ongoing transaction (KIP-890, decision 17).
+//! Verifies that the transactional batches of a Produce request belong to an ongoing transaction (KIP-890, decision 17).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,22 +15,22 @@ use crate::protocol::value::Text;
 use crate::server::call::Call;
 use crate::server::error;
 
-/// The first version whose clients know `TRANSACTION_ABORTABLE`.
+/// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_FROM: i16 = 11;
-/// The first version that needs no AddPartitionsToTxn.
+/// The first version in which Produce adds partitions to the transaction implicitly, without AddPartitionsToTxn.
 const V2_FROM: i16 = 12;
 
-/// On which condition each partition takes a transactional batch of a request, or why it does not.
+/// The transaction verification results for a Produce request. Each partition has either the condition under which its leader accepts the batch, or an error.
 #[derive(Default)]
 pub(super) struct Admissions {
     has_id: bool,
-    /// The producer of the request's first transactional batch. All must have the same.
+    /// The producer of the request's first transactional batch. All transactional batches must have the same producer.
     producer: Option<ProducerIdentity>,
     partitions: BTreeMap<PartitionId, Result<Admission, ErrorCode>>,
 }
 
 impl Admissions {
-    /// Asks the coordinator, once for all partitions in which the transaction is not open yet.
+    /// Verifies the batches with the transaction coordinator. One call covers all partitions in which the transaction is not open yet.
     pub(super) async fn ask(call: &Call, id: &Text, batches: Vec<(PartitionId, BatchHeader)>) -> Self {
         let Some(producer) = batches.first().map(|(_, header)| producer_of(header)) else {
             return Self { has_id: true, ..Self::default() };
@@ -40,6 +40,7 @@ impl Admissions {
             this.partitions.extend(batches.iter().map(|(id, _)| (*id, Err(ErrorCode::INVALID_TXN_STATE))));
             return this;
         }
+
         let (context, is_v2) = (&call.context, call.version() >= V2_FROM);
         let verifies = is_v2 || (context.transaction_rules.verifies && !context.node.flaws().has(Flaw::NotVerified));
         let (mut partitions, mut asked) = (Partitions::default(), Vec::new());
@@ -58,11 +59,12 @@ impl Admissions {
         if asked.is_empty() {
             return this;
         }
+
         let joined =
             context.transactions.join_anywhere(id, Join { producer, partitions, adds: is_v2, connection: None }).await;
         let joined = joined.map(|(number, lacking)| (number, BTreeSet::from_iter(lacking)));
         for replica in asked {
-            // Read after the answer: the last transaction's marker may have come meanwhile, and so may this one's.
+            // Read the producer state again after the coordinator responds: the marker of the previous transaction, or of this one, may have arrived in the meantime.
             let known = replica.transactional_producer(producer.id).unwrap_or_default();
             let admission = match &joined {
                 _ if known.epoch > producer.epoch => Err(ErrorCode::INVALID_PRODUCER_EPOCH),
@@ -73,7 +75,7 @@ impl Admissions {
                 }
                 Ok(_) => Ok(verified(&known, is_v2)),
                 Err(ErrorCode::CONCURRENT_TRANSACTIONS) if is_v2 => Err(ErrorCode::CONCURRENT_TRANSACTIONS),
-                // Older producers do not expect a coordinator's codes here. All retry after this one.
+                // Older producers do not expect coordinator error codes in a Produce response, but they all retry on `NOT_ENOUGH_REPLICAS`.
                 Err(code) if code.is_retriable() => Err(ErrorCode::NOT_ENOUGH_REPLICAS),
                 Err(code) => Err(error::fenced(*code, false)),
             };
@@ -82,11 +84,11 @@ impl Admissions {
         this
     }
 
-    /// Returns the condition on which a partition's leader takes a batch of the request.
+    /// Returns the condition under which the partition leader accepts the batch, or the error code if verification failed.
     pub(super) fn of(&self, id: PartitionId, header: &BatchHeader) -> Result<Admission, ErrorCode> {
         match self.producer {
             _ if !header.is_transactional() => Ok(Admission::Unverified),
-            // As in Kafka, for a request that names no transactional id.
+            // Kafka returns this error for a transactional batch in a request without a transactional id.
             _ if !self.has_id => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
             Some(producer) if producer != producer_of(header) || !header.has_producer() => {
                 Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
@@ -96,13 +98,13 @@ impl Admissions {
     }
 }
 
-/// The answer for a batch that [`Admissions::of`] refuses. It has a message where the code alone would mislead.
+/// Returns the response for a batch that [`Admissions::of`] rejects. Adds a message where the error code alone would be misleading.
 pub(super) fn not_admitted(index: i32, code: ErrorCode) -> PartitionProduceResponse {
     let message = match code {
         ErrorCode::INVALID_TXN_STATE | ErrorCode::TRANSACTION_ABORTABLE => {
             Some("The producer has no ongoing transaction with this partition.")
         }
-        ErrorCode::NOT_ENOUGH_REPLICAS => Some("The transaction's coordinator cannot confirm this partition now."),
+        ErrorCode::NOT_ENOUGH_REPLICAS => Some("The transaction coordinator is currently unable to verify this partition."),
         _ => None,
     };
     PartitionProduceResponse { error_message: message.map(Text::from_static), ..failed(index, code) }

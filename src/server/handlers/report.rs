@@ -1,5 +1,4 @@
-//! Names among a broker's configs that store nothing. With them a client asks for what the broker remembers of its last
-//! hour. Kafka's protocol has no request for that.
+//! Virtual broker configs that expose the broker's metrics history for the last hour. The Kafka protocol has no API for this. These configs are never stored.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +8,10 @@ use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use crate::protocol::value::Text;
 use crate::server::context::Context;
 
-/// A value is a string of the protocol, which holds less than 32 KiB.
+/// The maximum size of one config value. Values are protocol strings, which must be shorter than 32 KiB.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// Answers the report's key, and one key of a group's lag: each with JSON, in as many entries as that takes.
+/// Returns the JSON for the report key and for at most one group lag key in `keys`. A long JSON document is split across several entries.
 pub(super) fn describe(context: &Context, keys: &BTreeSet<Text>) -> Vec<DescribeConfigsResourceResult> {
     let (history, mut entries) = (context.metrics.history(), Vec::new());
     if keys.contains(&Text::from(REPORT_KEY)) {

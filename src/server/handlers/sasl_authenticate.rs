@@ -1,4 +1,4 @@
-//! SaslAuthenticate outside of an exchange: refused. `server/sign_in` answers all others.
+//! Rejects a SaslAuthenticate request that arrives outside a SASL exchange. `server/sign_in` handles requests within an exchange.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};

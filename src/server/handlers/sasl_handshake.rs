@@ -1,5 +1,4 @@
-//! SaslHandshake where no login is due: refused, as by Kafka. The client then tells its user what is wrong.
-//! `server/sign_in` answers all others.
+//! Rejects a SaslHandshake request when no authentication is expected, as Kafka does, so that the client can report the problem to its user. `server/sign_in` handles all other SaslHandshake requests.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};

@@ -23,7 +23,8 @@ pub async fn handle(call: &Call, request: SyncGroupRequest, memory: &mut MemoryP
         .map(|share| (share.member_id.detached(), bytes::Bytes::copy_from_slice(&share.assignment)))
         .collect();
     let group_id = id.clone();
-    // The answer may take minutes: the frame is freed now. Copies count as memory until the coordinator has decided.
+
+    // The response can take minutes, so free the frame now. Hold its memory permit until the coordinator has processed the copied data.
     drop(request);
     let held = std::mem::take(memory);
     let asked = group::ask_as_member(call, &group_id, move |turn, ticket| {
@@ -33,7 +34,7 @@ pub async fn handle(call: &Call, request: SyncGroupRequest, memory: &mut MemoryP
     });
     match asked.await {
         Ok(Answer::Sync(response)) => response,
-        Ok(other) => panic!("a sync was told {other:?}"),
+        Ok(other) => panic!("unexpected coordinator response to SyncGroup: {other:?}"),
         Err(error_code) => SyncGroupResponse { error_code, ..Default::default() },
     }
 }

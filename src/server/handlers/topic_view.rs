@@ -1,4 +1,4 @@
-//! A topic as Metadata and DescribeTopicPartitions show it, with the present state of its partitions.
+//! The view of a topic and its current partition state that Metadata and DescribeTopicPartitions report.
 
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, Term, TopicId};
 use crate::machine::controller::{Controller, Topic};
@@ -7,11 +7,11 @@ use crate::protocol::value::Text;
 use crate::replica::set::HostedPartition;
 use crate::server::context::Context;
 
-/// A topic, copied out of the controller's state.
+/// A snapshot of a topic, copied from the controller state.
 pub(super) struct TopicView {
     pub(super) id: TopicId,
     pub(super) name: Text,
-    /// The partitions, each with the brokers of its replicas in order.
+    /// The partitions, each with the broker ids of its replicas in assignment order.
     pub(super) partitions: Vec<(PartitionIndex, Vec<i32>)>,
 }
 
@@ -26,18 +26,18 @@ impl TopicView {
     }
 }
 
-/// The present state of a partition.
+/// The current state of a partition.
 pub(super) struct PartitionView {
     pub(super) error_code: ErrorCode,
     pub(super) leader_id: i32,
     pub(super) leader_epoch: i32,
     pub(super) isr: Vec<i32>,
     pub(super) offline: Vec<i32>,
-    /// Whether the partition has no leader only because its topic was created or deleted a moment ago.
+    /// Whether the partition is leaderless only because its topic was just created or deleted.
     pub(super) awaits_first_leader: bool,
 }
 
-/// Returns the state of a partition with replicas on those brokers.
+/// Returns the current state of a partition whose replicas are on the brokers in `replicas`.
 pub(super) fn partition(context: &Context, topic: TopicId, index: PartitionIndex, replicas: &[i32]) -> PartitionView {
     let id = PartitionId { topic, partition: index };
     let held = context.replicas.held(id);
@@ -47,16 +47,17 @@ pub(super) fn partition(context: &Context, topic: TopicId, index: PartitionIndex
         false => !context.is_alive(BrokerId(broker)),
     };
     let offline: Vec<i32> = replicas.iter().copied().filter(|broker| is_offline(*broker)).collect();
-    // A new replica is not in sync before the partition's group counts on it.
+
+    // A new replica is not in the ISR until it has caught up and the partition's Raft group relies on it.
     let (holders, behind) = (context.controller.read(|controller| controller.holders(id)), context.lagging_voters(id));
     let is_in_sync = |broker: &i32| {
         !offline.contains(broker) && holders.contains(&BrokerId(*broker)) && !behind.contains(&BrokerId(*broker))
     };
     let in_sync: Vec<i32> = replicas.iter().copied().filter(is_in_sync).collect();
-    // As in Kafka, the set of replicas in sync is never empty.
+    // As in Kafka, the ISR is never empty.
     let isr = if in_sync.is_empty() { replicas.to_vec() } else { in_sync };
-    // Read before the leader: a first leader that comes in between must not look like one that was lost.
-    // Nor must an only replica here, which claims its group a moment before it serves.
+
+    // Read `was_led` before the leader, so that a first leader elected between the two reads is not mistaken for a lost leader. A sole local replica claims leadership shortly before it can serve, so that claim is ignored too.
     let was_led = context.node.was_led(id) && !(replicas == [context.broker.0] && context.node.leader(id).is_some());
     match context.leader(id) {
         Some((leader, term)) => PartitionView {
@@ -68,7 +69,7 @@ pub(super) fn partition(context: &Context, topic: TopicId, index: PartitionIndex
             awaits_first_leader: false,
         },
         None => {
-            // A partition that was deleted since this answer was begun counts as new.
+            // Treat a partition that was deleted while this response was being built like a new partition.
             let was_led = was_led && context.controller.has_partition(id);
             PartitionView {
                 error_code: ErrorCode::LEADER_NOT_AVAILABLE,

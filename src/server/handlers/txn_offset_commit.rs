@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: offsets that count if their transaction commits. Its coordinator is asked first, then the group's.
+//! TxnOffsetCommit: stores offsets that take effect only if their transaction commits. The request goes to the transaction coordinator first and then to the group coordinator.
 
 use tokio::time::Instant;
 
@@ -23,13 +23,13 @@ use crate::protocol::value::Text;
 use crate::server::call::Call;
 use crate::server::error;
 
-/// The first version whose clients know `COORDINATOR_LOAD_IN_PROGRESS` in this answer (KAFKA-7296).
+/// The first version whose clients handle `COORDINATOR_LOAD_IN_PROGRESS` in this response (KAFKA-7296).
 const LOADING_FROM: i16 = 2;
-/// The first version whose clients know `TRANSACTION_ABORTABLE`.
+/// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_FROM: i16 = 4;
-/// The first version that needs no AddOffsetsToTxn (KIP-890).
+/// The first version that does not need a preceding AddOffsetsToTxn request (KIP-890).
 const V2_FROM: i16 = 5;
-/// The first version that names topics by id, and knows the errors for member epochs (KIP-1319).
+/// The first version that identifies topics by id and supports the member epoch error codes (KIP-1319).
 const IDS_FROM: i16 = 6;
 
 /// Handles one TxnOffsetCommit request.
@@ -47,6 +47,7 @@ pub async fn handle(call: &Call, mut request: TxnOffsetCommitRequest) -> TxnOffs
             }
             code => code,
         };
+
     let topics = checked.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|checked| TxnOffsetCommitResponsePartition {
             partition_index: checked.partition_index,
@@ -78,10 +79,11 @@ async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets)
     let number = match call.context.transactions.join_anywhere(&request.transactional_id, join).await {
         Ok((number, lacking)) if lacking.is_empty() => number,
         Ok(_) => return Err(error::not_in_transaction(call.version() >= ABORTABLE_FROM)),
-        // All clients retry after this code, and none looks for the group's coordinator again.
+        // All clients retry on this code without rediscovering the group coordinator.
         Err(code) if code.is_retriable() => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
         Err(code) => return Err(error::fenced(code, false)),
     };
+
     let member = MemberIdentity {
         member_id: request.member_id.detached(),
         instance_id: request.group_instance_id.as_ref().map(Text::detached),

@@ -1,4 +1,4 @@
-//! UpdateFeatures: raises the cluster's level. Kafka's own features follow from it, and from the configuration.
+//! UpdateFeatures: upgrades the cluster version. The levels of Kafka's own features are derived from the cluster version and the broker configuration.
 
 use super::alter::denied;
 use super::api_versions::{Feature, LEVEL_FEATURE, TRANSACTION_FEATURE, features};
@@ -9,11 +9,12 @@ use crate::protocol::messages::update_features::{FeatureUpdateKey, UpdatableFeat
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use crate::server::call::Call;
 
-/// Handles one UpdateFeatures request: makes all updates or none.
+/// Handles one UpdateFeatures request. Either all updates are applied or none.
 pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     if let Err((code, why)) = call.check_cluster(Operation::Alter).map_err(denied) {
         return refused(code, why);
     }
+
     let known = features(call.context.controller.read(Controller::level), call.context.transaction_rules.version);
     let mut wanted = None;
     for update in &request.feature_updates {
@@ -27,10 +28,11 @@ pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeatur
     {
         return refused(ErrorCode::FEATURE_UPDATE_FAILED, why);
     }
+
     let done = |update: FeatureUpdateKey| UpdatableFeatureResult {
         feature: update.feature,
         error_code: ErrorCode::NONE,
-        // As in Kafka.
+        // Kafka returns "NONE" as the message on success.
         error_message: Some("NONE".into()),
     };
     UpdateFeaturesResponse { results: request.feature_updates.into_iter().map(done).collect(), ..Default::default() }
@@ -40,20 +42,20 @@ fn refused(error_code: ErrorCode, why: String) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse { error_code, error_message: Some(why.as_str().into()), ..Default::default() }
 }
 
-/// Returns the level that the update asks for, if it is not the present one.
+/// Validates a feature update. Returns the requested cluster version, or `None` if the update changes nothing.
 fn check(known: &[Feature], update: &FeatureUpdateKey) -> Result<Option<Level>, String> {
     let (name, to) = (&*update.feature, update.max_version_level);
     let Some(feature) = known.iter().find(|feature| feature.name == name) else {
-        return Err(format!("There is no feature {name} here."));
+        return Err(format!("Unknown feature {name}."));
     };
     let now = feature.now;
     match u32::try_from(to) {
         _ if to == now => Ok(None),
         Ok(level) if name == LEVEL_FEATURE && (now..=feature.highest).contains(&to) => Ok(Some(Level(level))),
-        _ if name == LEVEL_FEATURE && to < now => Err(format!("{name} is {now}, and there is no way back.")),
-        _ if name == LEVEL_FEATURE => Err(format!("This version of Ottla knows {name} up to {}.", feature.highest)),
-        _ if name == TRANSACTION_FEATURE && now == 0 => Err(format!("{name} comes with `ottla cluster upgrade`.")),
-        _ if name == TRANSACTION_FEATURE => Err(format!("{name} is {now}, as cluster.transaction_version says.")),
+        _ if name == LEVEL_FEATURE && to < now => Err(format!("{name} is {now} and cannot be downgraded.")),
+        _ if name == LEVEL_FEATURE => Err(format!("This version of Ottla supports {name} up to {}.", feature.highest)),
+        _ if name == TRANSACTION_FEATURE && now == 0 => Err(format!("To enable {name}, run `ottla cluster upgrade`.")),
+        _ if name == TRANSACTION_FEATURE => Err(format!("{name} is {now}, as set by cluster.transaction_version.")),
         _ => Err(format!("{name} is {now}, and cannot be changed.")),
     }
 }

@@ -1,7 +1,6 @@
-//! WriteTxnMarkers: an operator aborts a hanging transaction (KIP-664).
+//! WriteTxnMarkers: lets an operator abort a hanging transaction (KIP-664).
 //!
-//! Coordinators send their markers over the brokers' own port. From a client, a commit could show aborted records, and
-//! an abort could tear a transaction that its coordinator then commits: both are refused.
+//! Coordinators send their markers over the inter-broker port, so this handler serves only clients. It rejects commit markers, which could expose aborted records. It also rejects an abort marker for a transaction that the coordinator will still complete, because a later commit would then be partial.
 
 use super::describe_producers::led;
 use crate::ids::ProducerIdentity;
@@ -61,6 +60,7 @@ async fn abort(call: &Call, topic: &str, index: i32, marker: Marker) -> Result<(
     if known.last_marker.is_some_and(|(_, last)| marker.coordinator_epoch < last.coordinator_epoch) {
         return Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED);
     }
+
     let Some(first) = known.open else { return Ok(()) };
     let transactions = &call.context.transactions;
     if transactions.will_end(marker.producer.id, replica.id()).await.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)? {
