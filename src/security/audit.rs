@@ -1,4 +1,4 @@
-//! The audit log's lines, from the requests that cause them to the task that writes them. No request waits for it.
+//! Queues audit log lines between the requests that produce them and the task that writes them. Requests never wait for the writer.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -15,42 +15,42 @@ use crate::ids::Timestamp;
 use crate::machine::access::NAME_BYTES_MAX;
 use crate::metrics::SecurityMetrics;
 
-/// While the writer lags, lines that any client can cause are queued up to the first size, changes up to the second.
+/// The queue size limit for events that any client can cause. Administrative changes have the higher limit below.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 const QUEUED_WITH_CHANGES_BYTES_MAX: usize = 64 << 20;
-/// What is written at a time: it fits a topic's default batch.
+/// The maximum number of bytes written at a time. This fits within a topic's default maximum batch size.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// What a client did. Fields without a value are left out.
+/// An audit event for a client action. Empty fields are omitted from the JSON.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Event<'a> {
-    /// `login`, `access` or `change`.
+    /// The event type: `login`, `access` or `change`.
     pub event: &'static str,
-    /// Whether it was allowed.
+    /// Whether the action was allowed.
     pub allowed: bool,
-    /// Who the client is; after a refused login, who it claimed to be.
+    /// The client's principal. For a failed login, the principal that the client claimed.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub principal: &'a str,
-    /// Where it connects from.
+    /// The client's address.
     pub address: Option<SocketAddr>,
     /// The listener's name.
     pub listener: &'a str,
-    /// What it calls itself.
+    /// The client id from the request header.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub client_id: &'a str,
-    /// The request.
+    /// The name of the request's API.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub api: &'a str,
     /// The operation that was checked.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub operation: &'a str,
-    /// The kind of resource.
+    /// The type of the resource that was accessed.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub resource_type: &'a str,
-    /// Its name.
+    /// The name of the resource that was accessed.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub resource: &'a str,
-    /// The login's mechanism and why it failed, or the change.
+    /// For a login, the mechanism and any failure reason. For a change, a description of the change.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub detail: &'a str,
 }
@@ -69,7 +69,7 @@ struct Queue {
     bytes: usize,
 }
 
-/// The queue of lines.
+/// The queue of audit log lines that are not written yet.
 pub struct Audit {
     broker: i32,
     sample: u64,
@@ -91,34 +91,35 @@ impl Audit {
         })
     }
 
-    /// Counts an allowed access to data, and returns whether it is one of the sample.
+    /// Counts an allowed data access and returns whether it is sampled for the audit log.
     #[must_use]
     pub fn is_sampled(&self) -> bool {
-        // Scrambled, so that a client's rhythm does not hide one of its requests for ever.
+        // Hash the counter, so that a client with a periodic request pattern cannot have one of its requests always skipped.
         let number = self.accesses.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         u64::MAX.checked_div(self.sample).is_some_and(|share| number <= share)
     }
 
-    /// Queues a line. That of an administrator's change has room even if others are dropped.
+    /// Queues a line for `event`, or drops it if the queue is full. Administrative changes have a higher queue limit than other events.
     pub fn record(&self, mut event: Event<'_>, is_change: bool) {
         let limit = if is_change { QUEUED_WITH_CHANGES_BYTES_MAX } else { QUEUED_BYTES_MAX };
         if self.queue.borrow().bytes >= limit {
             self.metrics.audit_dropped.inc();
             return;
         }
+
         for text in [&mut event.principal, &mut event.client_id, &mut event.resource] {
             *text = &text[..text.floor_char_boundary(NAME_BYTES_MAX)];
         }
         event.detail = &event.detail[..event.detail.floor_char_boundary(8 * NAME_BYTES_MAX)];
         let line = Line { time: rfc_3339(self.clock.now()), broker: self.broker, event };
-        let line = serde_json::to_string(&line).expect("it has only texts and numbers");
+        let line = serde_json::to_string(&line).expect("an audit event contains only strings and numbers");
         self.queue.send_modify(|queue| {
             queue.bytes += line.len();
             queue.lines.push_back(line);
         });
     }
 
-    /// Waits for lines, and returns the oldest. They stay queued until they are [written](Audit::written).
+    /// Waits until the queue is not empty and returns a batch of the oldest lines. The lines stay queued until they are [marked as written](Audit::written).
     pub async fn oldest(&self) -> Vec<String> {
         let mut queue = self.queue.subscribe();
         let Ok(queue) = queue.wait_for(|queue| !queue.lines.is_empty()).await else { return Vec::new() };
@@ -130,13 +131,13 @@ impl Audit {
         queue.lines.iter().take_while(fits).cloned().collect()
     }
 
-    /// Notes that so many of the oldest lines are written.
+    /// Removes the oldest `lines` lines from the queue after they have been written.
     pub fn written(&self, lines: usize) {
         self.queue.send_modify(|queue| queue.bytes -= queue.lines.drain(..lines).map(|line| line.len()).sum::<usize>());
         self.metrics.audit_written.inc_by(lines as u64);
     }
 
-    /// Waits until no line is queued.
+    /// Waits until the queue is empty.
     pub async fn drained(&self) {
         drop(self.queue.subscribe().wait_for(|queue| queue.lines.is_empty()).await);
     }

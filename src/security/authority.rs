@@ -10,42 +10,42 @@ use time::OffsetDateTime;
 
 use crate::config::BROKER_NAME;
 
-/// A certificate and its private key, as PEM.
+/// A certificate and its private key, both PEM-encoded.
 #[derive(Clone)]
 pub struct Issued {
     /// The certificate.
     pub cert: String,
-    /// The key.
+    /// The private key.
     pub key: String,
 }
 
-/// An authority with its private key. Times are seconds since the Unix epoch; errors are for people.
+/// A CA and its private key. Validity times are in seconds since the Unix epoch, and errors are human-readable messages.
 pub struct Authority(Issuer<'static, KeyPair>);
 
 impl Authority {
-    /// Makes a new authority.
+    /// Creates a self-signed CA certificate and its key.
     ///
     /// # Errors
-    /// If a time is out of range.
+    /// Fails if a validity time is out of range.
     pub fn create(valid: Range<i64>) -> Result<Issued, String> {
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let cert = within(authority(&key), valid)?.self_signed(&key).map_err(|error| error.to_string())?;
         Ok(Issued { cert: cert.pem(), key: key.serialize_pem() })
     }
 
-    /// The authority that [`Authority::create`] has made with this key.
+    /// Loads a CA from the PEM private key that [`Authority::create`] generated.
     ///
     /// # Errors
-    /// If that is no key.
+    /// Fails if `key` is not a valid private key.
     pub fn open(key: &str) -> Result<Self, String> {
         let key = KeyPair::from_pem(key).map_err(|error| error.to_string())?;
         Ok(Self(Issuer::new(authority(&key), key)))
     }
 
-    /// A certificate for a broker that clients reach by these names or addresses. Other brokers accept it, too.
+    /// Issues a broker certificate for the given host names or IP addresses. The certificate is also valid for inter-broker TLS.
     ///
     /// # Errors
-    /// If a name cannot stand in a certificate.
+    /// Fails if a host name is not valid in a certificate.
     pub fn broker(&self, name: &str, hosts: &[String], valid: Range<i64>) -> Result<Issued, String> {
         let hosts: Vec<String> = hosts.iter().cloned().chain([BROKER_NAME.to_owned()]).collect();
         let mut params = CertificateParams::new(hosts).map_err(|error| error.to_string())?;
@@ -53,10 +53,10 @@ impl Authority {
         self.issue(params, name, valid)
     }
 
-    /// A certificate for a client, with the subject `CN=<name>`.
+    /// Issues a client certificate with the subject `CN=<name>`.
     ///
     /// # Errors
-    /// If a time is out of range.
+    /// Fails if a validity time is out of range.
     pub fn client(&self, name: &str, valid: Range<i64>) -> Result<Issued, String> {
         self.issue(CertificateParams::default(), name, valid)
     }
@@ -72,7 +72,7 @@ impl Authority {
     }
 }
 
-/// The name follows from the key, so that the key alone signs later certificates, and two authorities differ.
+/// Returns the CA's certificate parameters. The subject is derived from the key, so the key alone is enough to sign certificates later and different CAs get different names.
 fn authority(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
     let mark = crate::protocol::batch::crc32c(&[key.public_key_raw()]);

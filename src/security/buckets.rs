@@ -1,4 +1,4 @@
-//! Token buckets by key. A bucket that is full again is forgotten, so there are only as many as were used lately.
+//! Keyed token buckets for rate limiting. Buckets that have refilled completely are pruned, so only recently used buckets take memory.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash, RandomState};
@@ -8,29 +8,29 @@ use tokio::time::Instant;
 
 use crate::sync::Mutex;
 
-/// No client owes more time than this, so that a mistaken quota does not shut it out for days.
+/// The maximum throttle time that a client can accumulate, so that a misconfigured quota does not block the client for days.
 const DEBT_MAX: Duration = Duration::from_secs(300);
-/// Full buckets are looked for when there are twice as many as after the last look, and at least so many.
+/// The minimum number of buckets that triggers pruning. Full buckets are pruned whenever the count has doubled since the last pruning.
 const PRUNE_FROM: usize = 1024;
 
-/// One bucket.
+/// A handle to one token bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Bucket {
-    /// A keyed hash: clients choose their names, which may be long.
+    /// A keyed hash of the bucket's key. The key itself is not stored, because clients choose their names, which may be long.
     key: u64,
     per_second: f64,
     burst: Duration,
 }
 
 impl Bucket {
-    /// What it gives each second.
+    /// Returns the refill rate in tokens per second.
     #[must_use]
     pub const fn per_second(&self) -> f64 {
         self.per_second
     }
 }
 
-/// All buckets.
+/// A set of token buckets.
 #[derive(Debug, Default)]
 pub struct Buckets {
     hasher: RandomState,
@@ -44,13 +44,13 @@ struct State {
 }
 
 impl Buckets {
-    /// The bucket of a key, which holds what it gives in the time `burst`. With another rate it is a new one.
+    /// Returns the bucket for `key`, with a capacity of `burst` times the rate. A different rate selects a different bucket.
     #[must_use]
     pub fn of(&self, key: impl Hash, per_second: f64, burst: Duration) -> Bucket {
         Bucket { key: self.hasher.hash_one((key, per_second.to_bits())), per_second, burst }
     }
 
-    /// Takes `amount`, even if it is not there. Returns how long it takes until the bucket owes nothing.
+    /// Takes `amount` tokens, letting the balance go negative. Returns the time until the balance is back to zero.
     pub fn take(&self, bucket: Bucket, amount: f64, now: Instant) -> Duration {
         let cost = Duration::try_from_secs_f64(amount / bucket.per_second).unwrap_or(DEBT_MAX).min(DEBT_MAX);
         let mut state = self.state.lock();
@@ -66,7 +66,7 @@ impl Buckets {
         missing.saturating_sub(bucket.burst)
     }
 
-    /// How long it takes until the bucket owes nothing.
+    /// Returns the time until the bucket's balance is no longer negative.
     #[must_use]
     pub fn debt(&self, bucket: Bucket, now: Instant) -> Duration {
         self.take(bucket, 0.0, now)
@@ -87,7 +87,7 @@ mod tests {
         assert_eq!(buckets.take(bucket, 200.0, now), 2 * SECOND);
         assert_eq!(buckets.debt(bucket, now + SECOND), SECOND);
         assert_eq!(buckets.debt(buckets.of("bob", 100.0, SECOND), now), Duration::ZERO);
-        assert_eq!(buckets.debt(buckets.of("ann", 101.0, SECOND), now), Duration::ZERO, "a new quota begins anew");
+        assert_eq!(buckets.debt(buckets.of("ann", 101.0, SECOND), now), Duration::ZERO, "a new rate gets a new bucket");
         assert_eq!(buckets.take(bucket, 200.0, now + 100 * SECOND), SECOND);
         assert!(buckets.take(buckets.of("slow", f64::MIN_POSITIVE, SECOND), 1e9, now) <= DEBT_MAX);
     }

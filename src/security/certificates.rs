@@ -1,4 +1,4 @@
-//! The broker's certificates: one for each listener, the inter-broker port and the admin port, or one for all.
+//! The broker's certificates. Each listener, the inter-broker port and the admin port can have its own certificate or share the default one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,23 +20,23 @@ use super::trust::{ClientVerifier, ServerCheck, ServerVerifier, TrustStore};
 use super::x509::CommonName;
 use crate::config::{CertificateFiles, ClientCertificates, Config, PeerTls};
 
-/// All certificates in use. Ports that name the same files share them.
+/// The certificates of all ports. Ports that are configured with the same files share one entry.
 pub(super) struct PortCertificates {
     defaults: crate::config::Tls,
     kafka: crate::config::Kafka,
     by_files: BTreeMap<CertificateFiles, Arc<Reloaded<Certificates>>>,
 }
 
-/// What the ports that share a set of files need of it.
+/// The combined requirements of the ports that share one set of certificate files.
 struct Use {
-    /// The section of the configuration, for messages.
+    /// The name of the configuration section, for error messages.
     section: &'static str,
     verifies_clients: bool,
     broker_name: Option<ServerName<'static>>,
 }
 
 impl PortCertificates {
-    /// Reads the files that the configuration names, if any. Blocks.
+    /// Loads the configured certificate files, if any. Performs blocking I/O.
     pub(super) fn open(config: &Config) -> Result<Self, String> {
         let mut uses = BTreeMap::new();
         let mut add = |section, own: &CertificateFiles, verifies_clients, broker_name: Option<_>| {
@@ -79,7 +79,7 @@ impl PortCertificates {
         self.kafka.certificate_of(listener)
     }
 
-    /// The certificates of the port that names the files `own`.
+    /// Returns the certificates of a port, given the port's own file settings `own`.
     pub(super) fn of(&self, own: &CertificateFiles) -> Option<&Arc<Reloaded<Certificates>>> {
         self.by_files.get(&self.defaults.files_of(own))
     }
@@ -89,10 +89,10 @@ impl PortCertificates {
     }
 }
 
-/// The TLS configurations that are made of one set of files.
+/// The TLS configurations built from one set of certificate files.
 pub(super) struct Certificates {
     anonymous: Arc<ServerConfig>,
-    /// `None` if no port with these files verifies its peers.
+    /// The mutual TLS configurations, or `None` if no port that uses these files verifies its peers.
     mutual: Option<Mutual>,
     pub(super) path: PathBuf,
     /// The earliest expiry in the chain, in seconds since the Unix epoch.
@@ -107,7 +107,7 @@ struct Mutual {
 }
 
 impl Certificates {
-    /// The files are the certificate, the key and, optionally, the trust store.
+    /// Builds the TLS configurations from `files`: the certificate, the private key and, optionally, the trust store.
     fn parse(paths: &[PathBuf], files: &[Vec<u8>], broker_name: Option<&ServerName<'_>>) -> Result<Self, String> {
         let identity = Identity::parse((&paths[0], &files[0]), (&paths[1], &files[1]), &tls::provider())?;
         let (anonymous, path) = (server(&identity, NoClientAuth)?, paths[0].clone());
@@ -121,14 +121,15 @@ impl Certificates {
         if let Some(name) = broker_name {
             check_as_broker(&identity, [&trust, &of_servers], name).map_err(|error| {
                 format!(
-                    "other brokers would refuse {}: {}. They need one that {} has signed, for servers and for clients, \
-                     and for the name in cluster.tls_name; cluster.cert can name a separate one",
+                    "other brokers would reject {}: {}. The certificate must be signed by {}, be valid for both server and \
+                     client authentication, and contain the name in cluster.tls_name; use cluster.cert to set a separate one",
                     path.display(),
                     explain(&error),
                     paths[2].display()
                 )
             })?;
         }
+
         let mutual = Mutual {
             wanted: server(&identity, ClientVerifier::new(&trust, false, CommonName::Never))?,
             required: server(&identity, ClientVerifier::new(&trust, true, CommonName::Never))?,
@@ -138,7 +139,7 @@ impl Certificates {
         Ok(Self { anonymous, mutual: Some(mutual), path, expiry: identity.expiry(&listed) })
     }
 
-    /// How to accept a connection. Fails if the client must be verified and there is no trust store.
+    /// Returns the TLS configuration for accepting a client connection. Fails if clients must be verified and there is no trust store.
     pub(super) fn server(&self, clients: ClientCertificates) -> io::Result<Arc<ServerConfig>> {
         Ok(Arc::clone(match clients {
             ClientCertificates::None => &self.anonymous,
@@ -147,7 +148,7 @@ impl Certificates {
         }))
     }
 
-    /// How to accept another broker. The caller checks the name in its certificate.
+    /// Returns the TLS configuration for accepting a connection from another broker. The caller must verify the name in the peer's certificate.
     pub(super) fn for_brokers(&self) -> io::Result<Arc<ServerConfig>> {
         Ok(Arc::clone(&self.mutual()?.for_brokers))
     }
@@ -161,7 +162,7 @@ impl Certificates {
     }
 }
 
-/// A client's CN is its user name, so in a v3 certificate it must not make that client a broker.
+/// Broker names are matched against the CN only in X.509 v1 certificates. A client's CN is its user name, so the CN of a v3 certificate must not identify that client as a broker.
 pub(super) const BROKER_NAME_IN: CommonName = CommonName::InV1;
 
 fn broker_verifier(trust: &Arc<TrustStore>) -> ServerVerifier {
@@ -173,7 +174,7 @@ fn server(identity: &Identity, clients: impl ClientCertVerifier + 'static) -> Re
     let builder = builder.map_err(|error| error.to_string())?;
     let mut config = builder.with_client_cert_verifier(Arc::new(clients)).with_cert_resolver(identity.resolver());
     config.ignore_client_order = true;
-    // A resumed session would outlast the expiry of its client's certificate.
+    // Disable session resumption: a resumed session could outlive the client's certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))

@@ -1,4 +1,4 @@
-//! The collector that metrics are pushed to (`admin.otlp`), and the secret that it asks for.
+//! The client for the OTLP collector that metrics are pushed to (`admin.otlp`), including its authorization secret.
 
 use std::time::Duration;
 
@@ -10,21 +10,21 @@ use super::http::{self, Endpoint, Route};
 use super::reloaded::{self, Reloaded};
 use crate::config::Config;
 
-/// The timeout that OTLP's exporters have by default.
+/// The request timeout, which matches the default of OTLP exporters.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Where a collector takes metrics, unless the URL has a path.
+/// The default OTLP metrics path, used if the URL has no path.
 const USUAL_PATH: &str = "/v1/metrics";
 const NO_HEADER: &str = "admin.otlp_authorization: the secret must be one line, like \"Bearer TOKEN\"";
 
-/// Takes metrics by OTLP over HTTP.
+/// A client that pushes metrics to a collector using OTLP over HTTP.
 pub struct Collector {
     endpoint: Endpoint,
-    /// `None` inside for a secret that no header can hold.
+    /// The `Authorization` header, if configured. The inner value is `None` if the secret is not a valid header value.
     authorization: Option<Reloaded<Option<HeaderValue>>>,
 }
 
 impl Collector {
-    /// Blocks.
+    /// Creates the client if `admin.otlp` is set. Performs blocking I/O.
     pub(super) fn open(config: &Config) -> Result<Option<Self>, String> {
         let Some(url) = &config.admin.otlp else { return Ok(None) };
         let endpoint = Endpoint::open("admin.otlp", &with_path(url), None, Route::Direct)?;
@@ -36,16 +36,16 @@ impl Collector {
         Ok(Some(Self { endpoint, authorization }))
     }
 
-    /// Its host, for the log.
+    /// Returns the collector's host, for logging.
     #[must_use]
     pub fn host(&self) -> &str {
         self.endpoint.host()
     }
 
-    /// Sends one request in protobuf, and returns the answer.
+    /// Sends one protobuf-encoded request and returns the response body.
     ///
     /// # Errors
-    /// Why there is no answer that tells of success, within ten seconds. The text holds no secret.
+    /// Fails if there is no successful response within ten seconds. The error message never contains a secret.
     pub async fn push(&self, request: Bytes) -> Result<Bytes, String> {
         let mut head =
             self.endpoint.request(Method::POST, PATIENCE).header(header::CONTENT_TYPE, "application/x-protobuf");
@@ -59,13 +59,13 @@ impl Collector {
         self.authorization.is_some()
     }
 
-    /// Reads the secret's file again. Returns whether it is in use. Blocks.
+    /// Reloads the secret from its file. Returns `false` if the file cannot be used. Performs blocking I/O.
     pub(super) fn reload(&self) -> bool {
         self.authorization.as_ref().is_none_or(Reloaded::reload)
     }
 }
 
-/// The URL, with the usual path if it ends with its host.
+/// Appends the default metrics path to `url` if the URL has no path.
 fn with_path(url: &str) -> String {
     let bare = url.trim_end_matches('/');
     let has_path = bare.split_once("://").is_some_and(|(_, place)| place.contains(['/', '?', '#']));

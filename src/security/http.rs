@@ -19,34 +19,34 @@ use crate::net::Connection;
 
 const REDIRECTS_MAX: usize = 5;
 
-/// Why a request has failed. It holds nothing of the request, and nothing of the response but its status.
+/// The error of a failed HTTP request. It includes no part of the request and only the status of the response.
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 
-/// How requests get to a URL.
+/// Whether requests follow redirects and use proxies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Route {
     /// Follows redirects, and uses `http_proxy`, `https_proxy` and `no_proxy`.
     Indirect,
-    /// Does neither.
+    /// Does not follow redirects or use a proxy.
     Direct,
 }
 
-/// A URL and its client.
+/// A URL and the HTTP client used to reach it.
 pub(super) struct Endpoint {
     url: Url,
     client: Client,
 }
 
 impl Endpoint {
-    /// `key` is that of the configuration. HTTPS trusts the certificates in `ca`, or else the system's. Blocks.
+    /// Creates a client for `url`, which is the value of the config key `key`. HTTPS trusts the certificates in `ca`, or the system trust store if `ca` is `None`. Performs blocking I/O.
     pub(super) fn open(key: &str, url: &str, ca: Option<&Path>, route: Route) -> Result<Self, String> {
-        let url = Url::parse(url).ok().filter(Url::has_host).ok_or_else(|| format!("{key}: it is no URL"))?;
+        let url = Url::parse(url).ok().filter(Url::has_host).ok_or_else(|| format!("{key}: not a valid URL"))?;
         let tls = tls::client_config(ca, None).map_err(|why| format!("oauth.ca: {why}"))?;
         let builder = Client::builder().tls_backend_preconfigured(Arc::unwrap_or_clone(tls));
-        // Requests are minutes apart, and the URL may hold a secret.
+        // Do not pool connections, because requests are minutes apart. Do not send a Referer header, because the URL may contain a secret.
         let builder = builder.user_agent("ottla").pool_max_idle_per_host(0).referer(false);
         let builder = match route {
-            // As in Java, this machine is reached directly unless the list of exceptions is given.
+            // As in Java, loopback addresses bypass the proxy unless `no_proxy` is set explicitly.
             Route::Indirect
                 if is_loopback(&url) && ["no_proxy", "NO_PROXY"].iter().all(|it| std::env::var_os(it).is_none()) =>
             {
@@ -58,7 +58,7 @@ impl Endpoint {
         Ok(Self { url, client: builder.build().map_err(|error| format!("{key}: {}", describe(error)))? })
     }
 
-    /// The only part of the URL that may be logged: the rest may hold a secret.
+    /// Returns the URL's host. Log only the host, because the rest of the URL may contain a secret.
     pub(super) fn host(&self) -> &str {
         self.url.host_str().unwrap_or_default()
     }
@@ -97,21 +97,21 @@ pub(super) async fn send(request: RequestBuilder) -> Result<Bytes, Failure> {
     })
 }
 
-/// Returns the root cause, which does not quote the URL.
+/// Returns a description of the error's root cause that does not include the URL.
 fn describe(error: reqwest::Error) -> String {
     if error.is_timeout() {
-        return "no answer".to_owned();
+        return "the request timed out".to_owned();
     }
     let error = error.without_url();
     let mut cause: &(dyn Error + 'static) = &error;
-    // An I/O error does not count what it wraps as its source.
+    // `io::Error::source` skips the wrapped error, so use `get_ref` for I/O errors.
     while let Some(inner) = cause.downcast_ref::<std::io::Error>().map_or(cause.source(), |it| Some(it.get_ref()?)) {
         cause = inner;
     }
     cause.downcast_ref().map_or_else(|| cause.to_string(), tls_error::explain)
 }
 
-/// Sends a request that asks to close the connection. Returns the body of an answer that tells of success.
+/// Sends one request over `connection` and returns the body of a successful response. The request must have `Connection: close`.
 pub(crate) async fn exchange(
     connection: Connection,
     request: Request<Full<Bytes>>,
@@ -125,7 +125,7 @@ pub(crate) async fn exchange(
 
 async fn read_body(response: Response<impl Body<Error: Into<Failure>>>, bytes_max: usize) -> Result<Bytes, Failure> {
     if !response.status().is_success() {
-        return Err(format!("the answer is {}", response.status()).into());
+        return Err(format!("the server returned {}", response.status()).into());
     }
     Ok(Limited::new(response.into_body(), bytes_max).collect().await?.to_bytes())
 }

@@ -11,16 +11,16 @@ use yasna::Tag;
 
 use super::{pem, x509};
 
-/// The largest RSA key that ring signs with.
+/// The maximum RSA key size that `ring` supports for signing.
 const RSA_BITS_MAX: usize = 4096;
 
-/// A file's path, for messages, and its content.
+/// A file's path (for error messages) and its contents.
 pub(super) type File<'a> = (&'a Path, &'a [u8]);
 
 pub(super) struct Identity(Arc<CertifiedKey>);
 
 impl Identity {
-    /// The certificates may come in any order: the one that matches the key is the leaf.
+    /// Parses a certificate chain and its private key. The certificates may be in any order; the one that matches the key is the leaf.
     pub(super) fn parse(
         (cert_path, cert): File<'_>,
         (key_path, key): File<'_>,
@@ -29,7 +29,7 @@ impl Identity {
         let (cert_name, key_name) = (cert_path.display(), key_path.display());
         let chain = pem::certificates(cert_path, cert)?;
         let parsed: Option<Vec<_>> = chain.iter().map(|der| x509::parse(der)).collect();
-        let parsed = parsed.ok_or_else(|| format!("{cert_name} has a broken certificate"))?;
+        let parsed = parsed.ok_or_else(|| format!("{cert_name} contains a malformed certificate"))?;
 
         let key = pem::private_key(key_path, key);
         let matching = |(at, certificate)| Some((at, signing_key(key.as_ref().ok()?, certificate, provider)?));
@@ -47,10 +47,10 @@ impl Identity {
             return Err(format!("the certificate in {cert_name} {why}"));
         }
         key?;
-        Err(format!("{key_name} is no usable key of {cert_name}: it matches none of the certificates in that file"))
+        Err(format!("the key in {key_name} does not match any certificate in {cert_name}"))
     }
 
-    /// The leaf first, then its issuers.
+    /// Returns the certificate chain, with the leaf first and then its issuers.
     pub(super) fn chain(&self) -> &[CertificateDer<'static>] {
         &self.0.cert
     }
@@ -59,7 +59,7 @@ impl Identity {
         Arc::new(Arc::clone(&self.0).into())
     }
 
-    /// The earliest expiry on the path from the leaf to its root, which may continue among the `trusted` certificates.
+    /// Returns the earliest expiry time on the path from the leaf to its root. The path may include `trusted` certificates.
     pub(super) fn expiry(&self, trusted: &[CertificateDer<'_>]) -> i64 {
         let all: Vec<_> = self.chain().iter().chain(trusted).filter_map(|der| x509::parse(der)).collect();
         // Peers may use the presented issuer even if a renewed one is trusted.
@@ -68,7 +68,7 @@ impl Identity {
     }
 }
 
-/// Returns the positions of a leaf and its issuers. If a CA was renewed, its latest certificate counts.
+/// Returns the indexes in `all` of a leaf certificate and its issuers. For a renewed CA, picks the certificate that expires last.
 fn path(leaf: usize, all: &[X509Certificate<'_>]) -> Vec<usize> {
     let (mut path, mut last) = (vec![leaf], leaf);
     while !x509::names_issuer(&all[last], &all[last]) {
@@ -80,7 +80,7 @@ fn path(leaf: usize, all: &[X509Certificate<'_>]) -> Vec<usize> {
     path
 }
 
-/// Loads a key if it is the certificate's.
+/// Loads the private key, or returns `None` if the key does not match `certificate`.
 fn signing_key(
     key: &PrivateKeyDer<'static>,
     certificate: &X509Certificate<'_>,
@@ -96,13 +96,13 @@ fn signing_key(
 fn with_public_key(key: &PrivateKeyDer<'_>, certificate: &X509Certificate<'_>) -> Option<PrivateKeyDer<'static>> {
     let sec1 = match key {
         PrivateKeyDer::Sec1(key) => key.secret_sec1_der().to_vec(),
-        // Version, algorithm, key (RFC 5208, section 5).
+        // The PKCS#8 fields are version, algorithm and key (RFC 5208, section 5).
         PrivateKeyDer::Pkcs8(key) => {
             yasna::parse_der(x509::items(key.secret_pkcs8_der())?.get(2)?, |reader| reader.read_bytes()).ok()?
         }
         _ => return None,
     };
-    // Version and private key; then the optional curve and public key (RFC 5915, section 3).
+    // Keep the version and the private key, and drop the optional curve and public key (RFC 5915, section 3).
     let mut fields = x509::items(&sec1)?;
     fields.truncate(2);
     let point = &certificate.public_key().subject_public_key.data;

@@ -1,4 +1,4 @@
-//! An issuer's public keys, from a file or a URL. While the issuer is away, the last ones stay in use.
+//! Loads a token issuer's public keys (JWKS) from a file or a URL. While the issuer is unreachable, the last fetched keys stay in use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use crate::config::Oauth;
 use crate::ids::Timestamp;
 use crate::sync::Mutex;
 
-/// How long a key that the issuer has withdrawn is still accepted.
+/// The key refresh interval, which bounds how long a key is still accepted after the issuer revokes it.
 const REFRESH_AFTER: Duration = Duration::from_secs(300);
-/// A token with an unknown key has the keys fetched again, but not more often than this. So has a failure.
+/// The minimum interval between key fetches that are triggered by a token with an unknown key or by a failed fetch.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Checks tokens.
+/// Validates OAuth tokens against the issuer's keys.
 pub(super) struct Issuer {
     rules: Oauth,
     source: Source,
@@ -33,25 +33,25 @@ enum Source {
 struct Remote {
     endpoint: Endpoint,
     keys: Mutex<Arc<Keys>>,
-    /// When the last fetch ended, and whether it brought keys. Held during a fetch.
+    /// When the last fetch finished and whether it succeeded. The lock is held during a fetch.
     last: tokio::sync::Mutex<Option<(Instant, bool)>>,
 }
 
 impl Issuer {
-    /// Blocks.
+    /// Creates the validator if `oauth.jwks` is set. Performs blocking I/O.
     pub(super) fn open(oauth: &Oauth) -> Result<Option<Self>, String> {
         let Some(place) = &oauth.jwks else { return Ok(None) };
         let source = if place.starts_with("https://") || place.starts_with("http://") {
             let endpoint = Endpoint::open("oauth.jwks", place, oauth.ca.as_deref(), Route::Indirect)?;
             if endpoint.is_plain() {
-                tracing::warn!("oauth.jwks is fetched without TLS: a host on the way can sign in as any user");
+                tracing::warn!("oauth.jwks is fetched without TLS: an attacker on the network path can authenticate as any user");
             }
             Source::Url(Remote { endpoint, keys: Mutex::default(), last: Default::default() })
         } else {
             let path = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")).unwrap_or(place);
             let keys = Reloaded::open("oauth.jwks", vec![path.into()], |files| Keys::parse(&files[0]))?;
             if keys.get().has_only_unusable() {
-                return Err("oauth.jwks: it has no public key for signatures".to_owned());
+                return Err("oauth.jwks: the key set contains no public signing key".to_owned());
             }
             Source::File(keys)
         };
@@ -64,7 +64,7 @@ impl Issuer {
             Source::Url(remote) => remote,
         };
         match remote.keys().check(token, &self.rules, now) {
-            // After a rotation, a token without `kid` looks like one with a wrong signature.
+            // After a key rotation, a token without `kid` fails with a wrong signature rather than an unknown key.
             Err(Refused::UnknownKey | Refused::WrongSignature) => {
                 remote.refresh(RETRY_AFTER).await;
                 remote.keys().check(token, &self.rules, now)
@@ -73,7 +73,7 @@ impl Issuer {
         }
     }
 
-    /// Reads a file again. Returns whether it is in use. Blocks.
+    /// Reloads the keys if they come from a file. Returns `false` if the file cannot be used. Performs blocking I/O.
     pub(super) fn reload(&self) -> bool {
         match &self.source {
             Source::File(keys) => keys.reload(),
@@ -81,7 +81,7 @@ impl Issuer {
         }
     }
 
-    /// Fetches keys if that is due. Returns whether the last fetch has brought any.
+    /// Fetches the keys from the URL if a refresh is due. Returns whether the most recent fetch succeeded.
     pub(super) async fn refresh(&self) -> bool {
         match &self.source {
             Source::File(_) => true,
@@ -106,7 +106,7 @@ impl Remote {
         match fetched {
             Ok(keys) => *self.keys.lock() = Arc::new(keys),
             Err(error) if before => {
-                tracing::warn!(host = self.endpoint.host(), %error, "oauth.jwks cannot be fetched: the last keys stay in use");
+                tracing::warn!(host = self.endpoint.host(), %error, "failed to fetch oauth.jwks: the previous keys stay in use");
             }
             Err(_) => {}
         }

@@ -1,12 +1,9 @@
-//! Who a client or a broker is, and what is written down about it (decision 21). What it may do is in
-//! [`crate::machine::access`].
+//! Authentication of clients and brokers, and audit logging (decision 21). Authorization is in [`crate::machine::access`].
 //!
-//! - TLS: [`tls`] (clients, handshakes), `certificates` (of each port), [`peers`] (between brokers), `identity` (our
-//!   chain and key), `trust` (verifies peers), `pem`, `x509`, `subject` (a principal's name), `tls_error`,
-//!   [`authority`] (makes certificates).
+//! - TLS: [`tls`] (client configurations and handshakes), `certificates` (per-port certificates), [`peers`] (inter-broker TLS), `identity` (this process's chain and key), `trust` (peer verification), `pem`, `x509`, `subject` (principal names), `tls_error`, [`authority`] (issues certificates).
 //! - SASL: [`sasl`] (the exchange), [`scram`], `passwords`, `token` and `jwks` (OAUTHBEARER).
-//! - [`audit`]: the queue of audit lines. [`buckets`]: rates. `reloaded`: what is read from files that change.
-//! - Requests to others: `http`, for `jwks` and for the `collector` of metrics.
+//! - Shared: [`audit`] (the audit log queue), [`buckets`] (rate limiting), `reloaded` (values reloaded when their files change).
+//! - Outgoing requests: `http`, used by `jwks` and by the metrics `collector`.
 
 pub mod audit;
 pub mod authority;

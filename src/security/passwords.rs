@@ -1,4 +1,4 @@
-//! Checks passwords, so that guessing is slow and leaves other users alone.
+//! Verifies passwords and rate-limits failed attempts, so that guessing is slow and does not affect other users.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -11,23 +11,23 @@ use super::scram;
 use crate::config::Secret;
 use crate::machine::access::{Credential, ScramHash};
 
-/// The user whose password the configuration names.
+/// The name of the user whose password is set by `security.admin_password`.
 pub const ADMIN: &str = "admin";
-/// Wrong passwords each second for one user from one address. Further attempts wait.
+/// The number of failed attempts allowed per second for one user from one IP address. Further attempts are delayed.
 const FAILURES_A_SECOND: f64 = 10.0;
 
-/// Finds a credential in the controller's state.
+/// A function that looks up a user's credential in the controller state.
 pub(super) type Stored<'a> = &'a (dyn Fn(&str, ScramHash) -> Option<Credential> + Sync);
 
 pub(super) struct Passwords {
     pub(super) admin: Option<Reloaded<Vec<(ScramHash, Credential)>>>,
     failures: Buckets,
-    /// Held while a password is hashed: logins take one core at most.
+    /// Held while a password is hashed, so that authentication uses at most one core.
     hashing: tokio::sync::Mutex<()>,
 }
 
 impl Passwords {
-    /// Blocks.
+    /// Loads the admin password, if one is configured. Performs blocking I/O.
     pub(super) fn open(admin_password: Option<&Secret>) -> Result<Self, String> {
         let credentials = |password: &str| {
             let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
@@ -39,7 +39,7 @@ impl Passwords {
         Ok(Self { admin: admin.transpose()?, failures: Buckets::default(), hashing: Default::default() })
     }
 
-    /// Whether the configuration has this user's password. It then has no other.
+    /// Returns whether this user's password comes from the broker configuration. Stored credentials are ignored for such a user.
     pub(super) fn is_configured(&self, user: &str) -> bool {
         user == ADMIN && self.admin.is_some()
     }
@@ -51,7 +51,7 @@ impl Passwords {
         }
     }
 
-    /// Whether the password fits one of these credentials of the user.
+    /// Returns whether `password` matches one of the user's `known` credentials.
     pub(super) async fn check(
         &self,
         address: IpAddr,
@@ -60,7 +60,7 @@ impl Passwords {
         password: &str,
     ) -> bool {
         let bucket = self.bucket(address, user);
-        // Attempts that have waited for their turn together must not all count as the first.
+        // Check the rate limit again after taking the lock. Otherwise all attempts that queued for the lock together would bypass the limit.
         let _turn = loop {
             self.await_attempt(bucket).await;
             let turn = self.hashing.lock().await;
@@ -75,7 +75,7 @@ impl Passwords {
         fits
     }
 
-    /// Checks a SCRAM proof, which takes no time, at the same pace as passwords.
+    /// Verifies a SCRAM proof under the same rate limit as passwords. Verification is cheap, so it does not take the hashing lock.
     pub(super) async fn prove<T>(&self, address: IpAddr, user: &str, verify: impl FnOnce() -> Option<T>) -> Option<T> {
         let bucket = self.bucket(address, user);
         self.await_attempt(bucket).await;

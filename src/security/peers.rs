@@ -1,4 +1,4 @@
-//! TLS on the brokers' port and the admin port, behind the network seam: their servers do not know of it.
+//! TLS for the inter-broker port and the admin port. It wraps the `Network` trait, so the servers on those ports are unaware of TLS.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,22 +20,21 @@ use crate::net::{BoxFuture, Connection, Listener, Network};
 use crate::sync::Mutex;
 
 const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(3);
-/// Handshakes at a time on one port, each with one of the spare descriptors. A further caller ends the oldest, so that
-/// silent strangers do not keep brokers out.
+/// The maximum number of concurrent handshakes per port. Each uses one of the spare file descriptors. At the limit, a new connection evicts the oldest handshake, so that stalled unauthenticated clients cannot lock out brokers.
 const HANDSHAKES_MAX: usize = 64;
-/// Brokers call again several times a second.
+/// The minimum interval between handshake failure warnings, because brokers reconnect several times per second.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(10);
-const WHILE_CLOSING: &str = "while a running cluster is being closed, set cluster.tls = \"optional\"";
+const WHILE_CLOSING: &str = "set cluster.tls = \"optional\" while enabling TLS on a running cluster";
 
-/// A network whose connections have TLS.
+/// A network that wraps its connections in TLS.
 #[derive(Clone)]
 pub struct SecureNetwork(Arc<Shared>);
 
-/// Which callers a port takes.
+/// The peers that a port accepts.
 pub(super) enum Callers {
-    /// Brokers, with a certificate for this name. If `is_optional`, also all that speak no TLS.
+    /// Brokers that present a certificate for `name`. If `is_optional` is set, plaintext connections are also accepted.
     Brokers { name: ServerName<'static>, is_optional: bool },
-    /// All that speak TLS.
+    /// Any client that uses TLS.
     All,
 }
 
@@ -75,19 +74,21 @@ impl Network for SecureNetwork {
                 Ok(connection) => return Ok(connection),
                 Err(error) => error,
             };
+
             match tls_error::cause(&error) {
-                // The connection has ended, as when that broker stops: nothing is wrong with TLS.
-                None => tracing::debug!(peer = address, %error, "a broker went away during a TLS handshake"),
+                // Not a TLS error: the connection closed, for example because the other broker is shutting down.
+                None => tracing::debug!(peer = address, %error, "a broker disconnected during a TLS handshake"),
                 Some(cause @ rustls::Error::InvalidCertificate(_)) => {
                     self.0.failed(address, &tls_error::explain(cause))
                 }
                 Some(_) if *is_optional => {}
-                // A broker without TLS answers with plain HTTP/2.
+                // A broker without TLS responds with plaintext HTTP/2.
                 Some(rustls::Error::InvalidMessage(_)) => {
                     self.0.failed(address, &format!("{error}: if that broker has no certificate yet, {WHILE_CLOSING}"));
                 }
                 Some(_) => self.0.failed(address, &error.to_string()),
             }
+
             if !is_optional {
                 return Err(error);
             }
@@ -105,13 +106,13 @@ impl Shared {
         let server = |clients| self.certificates.get().server(clients);
         match &self.callers {
             Callers::All if is_tls => Ok(tls::accept(server(ClientCertificates::None)?, connection).await?.0),
-            Callers::All => refused("plain bytes came, and the admin port speaks TLS: use https://".to_owned()),
+            Callers::All => refused("received plaintext, but the admin port uses TLS: use https://".to_owned()),
             Callers::Brokers { name, .. } if is_tls => {
                 let (connection, certificate) = tls::accept(self.certificates.get().for_brokers()?, connection).await?;
                 match certificate.is_some_and(|it| trust::verify_name(&it, name, BROKER_NAME_IN).is_ok()) {
                     true => Ok(connection),
                     false => {
-                        refused("the certificate is not a broker's: it lacks the name in cluster.tls_name".to_owned())
+                        refused("not a broker certificate: it does not contain the name in cluster.tls_name".to_owned())
                     }
                 }
             }
@@ -120,7 +121,7 @@ impl Shared {
                 Ok(connection)
             }
             Callers::Brokers { .. } => {
-                refused(format!("plain bytes came, and brokers speak TLS here: {WHILE_CLOSING}"))
+                refused(format!("received plaintext, but the inter-broker port requires TLS: {WHILE_CLOSING}"))
             }
         }
     }
@@ -141,7 +142,7 @@ impl Shared {
     }
 }
 
-/// Makes several handshakes at a time, so that a caller who stops half way holds up no other.
+/// A listener that runs TLS handshakes concurrently, so that one stalled peer does not block the others.
 struct SecureListener {
     listener: Box<dyn Listener>,
     shared: Arc<Shared>,
@@ -180,7 +181,7 @@ impl SecureListener {
 async fn handshake(shared: Arc<Shared>, connection: Connection) -> Option<Connection> {
     let peer = connection.peer;
     let done = timeout(HANDSHAKE_PATIENCE, shared.accept(connection)).await.ok()?;
-    // Other errors are those of a caller that has gone.
+    // Report only `InvalidData` errors. Any other error means that the peer disconnected.
     if let Some(error) = done.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
         shared.failed(&peer.to_string(), &error.to_string());
     }

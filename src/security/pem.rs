@@ -9,25 +9,25 @@ use x509_parser::asn1_rs::{Any, Class, FromDer as _, Oid, Tag};
 use super::x509;
 use crate::config::lenient;
 
-/// Extended key usages.
+/// The OIDs of the extended key usages.
 pub(super) const SERVER_AUTH: &str = "1.3.6.1.5.5.7.3.1";
 pub(super) const CLIENT_AUTH: &str = "1.3.6.1.5.5.7.3.2";
 const ANY_USAGE: &str = "2.5.29.37.0";
 
-/// The text of a PEM file, however an editor has saved it.
+/// Decodes a PEM file, tolerating the encodings, line endings and indentation that editors introduce.
 fn text(path: &Path, bytes: &[u8]) -> Result<String, String> {
     let text = lenient::decode(bytes).ok().filter(|text| text.contains("-----BEGIN"));
     let text = text
-        .ok_or_else(|| format!("{} is no PEM file: convert a keystore with `openssl pkcs12 -nodes`", path.display()))?;
+        .ok_or_else(|| format!("{} is not a PEM file: convert a keystore with `openssl pkcs12 -nodes`", path.display()))?;
     Ok(text.lines().map(str::trim).collect::<Vec<_>>().join("\n") + "\n")
 }
 
-/// Returns the certificates of a PEM file, or the one of a DER file. There is at least one.
+/// Returns the certificates in a PEM file, or the single certificate in a DER file. The result is never empty.
 pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     certificates_for(path, bytes, &[SERVER_AUTH, CLIENT_AUTH])
 }
 
-/// As [`certificates`], without those whose trust settings allow none of the `usages`.
+/// Reads certificates like [`certificates`], but skips those whose trust settings allow none of `usages`.
 pub(super) fn certificates_for(
     path: &Path,
     bytes: &[u8],
@@ -39,8 +39,8 @@ pub(super) fn certificates_for(
 
     let text = text(path, bytes)?.replace(" TRUSTED CERTIFICATE-", " CERTIFICATE-");
     let text = text.replace(" X509 CERTIFICATE-", " CERTIFICATE-");
-    // The parser's error may quote the file, which may also hold the key.
-    let broken = || format!("{} is broken, or cut short", path.display());
+    // Discard the parser's error, because it may quote the file, and the file may also contain the private key.
+    let broken = || format!("{} is malformed or truncated", path.display());
     let (mut found, mut excluded) = (Vec::new(), 0);
     for block in CertificateDer::pem_slice_iter(text.as_bytes()) {
         let block = block.map_err(|_| broken())?;
@@ -51,6 +51,7 @@ pub(super) fn certificates_for(
             excluded += 1;
         }
     }
+
     match (found.is_empty(), excluded) {
         (false, _) => Ok(found),
         (true, 0) => Err(format!("{} has no certificate", path.display())),
@@ -61,8 +62,7 @@ pub(super) fn certificates_for(
     }
 }
 
-/// Whether the settings that follow a `TRUSTED CERTIFICATE` allow a usage: a list of trusted usages must name it, and a
-/// list of rejected ones must not.
+/// Returns whether the trust settings of a `TRUSTED CERTIFICATE` allow `usage`. The usage must be in the list of trusted usages, if there is one, and must not be in the list of rejected usages.
 fn allows(settings: &[u8], usage: &str) -> bool {
     let names_it = |list: &Any<'_>| {
         elements(list.data)
@@ -86,14 +86,14 @@ fn elements(mut der: &[u8]) -> impl Iterator<Item = Any<'_>> {
 
 /// Returns the private key of a PEM or DER file: PKCS#8, PKCS#1 or SEC1.
 pub(super) fn private_key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    // A PKCS#12 keystore is DER too, but begins with the version 3.
+    // A PKCS#12 keystore is also DER, but it is not mistaken for a key because its version field is 3.
     if let Ok(key) = PrivateKeyDer::try_from(bytes) {
         return Ok(key.clone_key());
     }
 
     let text = text(path, bytes)?;
     if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
-        return Err(format!("{} is encrypted: write it without its password with `openssl pkey`", path.display()));
+        return Err(format!("{} is encrypted: remove the passphrase with `openssl pkey`", path.display()));
     }
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| format!("{} has no private key", path.display()))
 }

@@ -1,13 +1,13 @@
-//! Who a client is.
+//! The identity of a client.
 
-/// The user of a client that has not said who it is.
+/// The user name of an unauthenticated client.
 pub(super) const ANONYMOUS: &str = "ANONYMOUS";
 
-/// Who a client is, for as long as it is connected.
+/// The identity of a client for the lifetime of its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
     name: String,
-    /// Whether it may do everything, whatever the ACLs say.
+    /// Whether the principal is a super user, which bypasses all ACL checks.
     pub is_super: bool,
 }
 
@@ -17,19 +17,19 @@ impl Principal {
         Self { is_super: super_users.contains(&name), name }
     }
 
-    /// Its name in ACLs, like `User:ann`.
+    /// Returns the principal name used in ACLs, such as `User:ann`.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its name in quotas, like `ann`.
+    /// Returns the user name used in quotas, such as `ann`.
     #[must_use]
     pub fn user(&self) -> &str {
         &self.name["User:".len()..]
     }
 
-    /// Whether the client has not proved who it is.
+    /// Returns whether the client is unauthenticated.
     #[must_use]
     pub fn is_anonymous(&self) -> bool {
         self.user() == ANONYMOUS

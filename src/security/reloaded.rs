@@ -1,4 +1,4 @@
-//! A value that is made from files, and made anew when they change. Files that are no good leave the last value in use.
+//! A value that is parsed from files and reloaded when they change. If the changed files are invalid, the previous value stays in use.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -7,13 +7,13 @@ use std::sync::Arc;
 use crate::config::{Secret, lenient};
 use crate::sync::Mutex;
 
-/// No certificate chain or set of keys is larger.
+/// The maximum file size, which is enough for any certificate chain or key set.
 pub(super) const FILE_BYTES_MAX: usize = 4 << 20;
 
 type Parse<T> = Box<dyn Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync>;
 
 pub(super) struct Reloaded<T> {
-    /// The key of the configuration.
+    /// The config key that names the files, for messages.
     key: &'static str,
     paths: Vec<PathBuf>,
     parse: Parse<T>,
@@ -22,14 +22,14 @@ pub(super) struct Reloaded<T> {
 
 struct State<T> {
     value: Arc<T>,
-    /// What the value was made from.
+    /// The file contents that `value` was parsed from.
     files: Vec<Vec<u8>>,
-    /// Why the present files are not used.
+    /// The error from the last reload, if it failed.
     failure: Option<String>,
 }
 
 impl<T> Reloaded<T> {
-    /// Reads the files for the first time. Blocks.
+    /// Reads and parses the files for the first time. Performs blocking I/O.
     pub(super) fn open(
         key: &'static str,
         paths: Vec<PathBuf>,
@@ -44,7 +44,7 @@ impl<T> Reloaded<T> {
         Arc::clone(&self.state.lock().value)
     }
 
-    /// Reads the files again, and returns whether they are in use. Blocks. One caller at a time.
+    /// Reloads the files and returns `false` if they cannot be used. Performs blocking I/O and must not be called concurrently.
     pub(super) fn reload(&self) -> bool {
         let read = read_all(&self.paths).and_then(|files| {
             let is_same = self.state.lock().files == files;
@@ -56,10 +56,10 @@ impl<T> Reloaded<T> {
             Ok(None) => {}
             Ok(Some((value, files))) => {
                 *self.state.lock() = State { value: Arc::new(value), files, failure: None };
-                tracing::info!(key = self.key, "changed files are in use");
+                tracing::info!(key = self.key, "reloaded changed files");
             }
             Err(why) if before != failure => {
-                tracing::warn!(key = self.key, why, "changed files cannot be used: the last good ones stay in use");
+                tracing::warn!(key = self.key, why, "failed to reload changed files: the last valid version stays in use");
             }
             Err(_) => {}
         }
@@ -67,7 +67,7 @@ impl<T> Reloaded<T> {
     }
 }
 
-/// Reads a secret, and makes a value of it. A file's line end does not belong to it.
+/// Reads a secret from a file or an environment variable, strips trailing newlines and converts the secret with `make`.
 pub(super) fn secret<T>(
     key: &'static str,
     place: &Secret,
@@ -91,7 +91,7 @@ fn read_all(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
     paths.iter().map(|path| read(path)).collect()
 }
 
-/// Reads a small file. The error names it.
+/// Reads a small file. Error messages include the path.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));

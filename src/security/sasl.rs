@@ -1,4 +1,4 @@
-//! One SASL exchange on the broker's end: a client's messages in, challenges and at last its principal out.
+//! The server side of a SASL exchange: processes client messages, and produces challenges and finally the client's principal.
 
 use std::net::IpAddr;
 
@@ -10,13 +10,13 @@ use crate::config::Mechanism;
 use crate::ids::Timestamp;
 use crate::machine::access::{NAME_BYTES_MAX, ScramHash};
 
-/// The longest message with a password or a proof.
+/// The maximum size of a PLAIN or SCRAM message.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
-/// What a client is told of a refused token (RFC 7628). The log says why.
+/// The error sent to a client whose token is rejected (RFC 7628). The reason is only logged.
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 const OTHER_NAME: &str = "Authentication failed: Client requested an authorization id that is different from username";
 
-/// An exchange that is not over.
+/// A SASL exchange in progress.
 pub struct Exchange {
     mechanism: Mechanism,
     state: State,
@@ -25,59 +25,59 @@ pub struct Exchange {
 enum State {
     First,
     Proof(String, Challenged),
-    /// The client has been told that its token is refused, and has to confirm that.
+    /// The broker has sent the invalid-token error and is waiting for the client's acknowledgment.
     Refused(Failure),
 }
 
-/// What an exchange needs of its broker.
+/// The broker state and client details that a SASL exchange needs.
 #[derive(Clone, Copy)]
 pub struct Setting<'a> {
     /// The broker's secrets and keys.
     pub security: &'a Security,
-    /// Finds a user's credential in the controller's state.
+    /// Looks up a user's credential in the controller state.
     pub stored: Stored<'a>,
     /// The client's address.
     pub address: IpAddr,
-    /// The time of day.
+    /// The current wall-clock time.
     pub now: Timestamp,
 }
 
-/// What follows a client's message.
+/// The result of processing one client message.
 pub enum Step {
-    /// The client has to answer this.
+    /// A challenge to send to the client, and the exchange that expects the client's response.
     Challenge(String, Exchange),
-    /// The client has proved who it is, and is sent this.
+    /// Authentication succeeded. Holds the final message to send to the client, and the resulting login.
     Done(String, Login),
 }
 
-/// A client that has signed in.
+/// The result of a successful authentication.
 #[derive(Debug)]
 pub struct Login {
-    /// Who it is.
+    /// The authenticated principal.
     pub principal: Principal,
-    /// When its token expires.
+    /// The expiry time of the client's token, or `None` if the client used a password.
     pub ends: Option<Timestamp>,
 }
 
-/// Why a client is refused.
+/// The reason for an authentication failure.
 #[derive(Debug)]
 pub struct Failure {
-    /// What the client is told, if more than that its credentials are invalid.
+    /// The error message for the client, or `None` for the generic "invalid credentials" message.
     pub told: Option<String>,
-    /// The user that it claimed to be.
+    /// The user name that the client claimed.
     pub user: Option<String>,
-    /// What the operator is told.
+    /// The detailed reason, for the broker log and the audit log.
     pub why: String,
 }
 
 impl Failure {
-    /// A failure of which the client learns nothing more.
+    /// Creates a failure for which the client gets only the generic error message.
     #[must_use]
     pub fn new(why: &str) -> Self {
         Self { told: None, user: None, why: why.to_owned() }
     }
 
-    /// Has the client told this.
+    /// Sets the error message that is sent to the client.
     #[must_use]
     pub fn telling(self, told: &str) -> Self {
         Self { told: Some(told.to_owned()), ..self }
@@ -89,36 +89,38 @@ impl Failure {
 }
 
 impl Exchange {
-    /// Begins an exchange.
+    /// Starts an exchange with the given mechanism.
     #[must_use]
     pub const fn new(mechanism: Mechanism) -> Self {
         Self { mechanism, state: State::First }
     }
 
-    /// Its mechanism.
+    /// Returns the exchange's SASL mechanism.
     #[must_use]
     pub const fn mechanism(&self) -> Mechanism {
         self.mechanism
     }
 
-    /// Why the client's token was refused. It still has to answer that, but may hang up instead.
+    /// Returns the reason why the client's token was rejected, if it was. The client should acknowledge the error, but may disconnect instead.
     #[must_use]
     pub const fn refusal(&self) -> Option<&Failure> {
         if let State::Refused(failure) = &self.state { Some(failure) } else { None }
     }
 
-    /// Takes the client's next message.
+    /// Processes the client's next message.
     ///
     /// # Errors
-    /// If the client is refused. The exchange is over then.
+    /// Fails if authentication fails, which ends the exchange.
     pub async fn step(self, setting: Setting<'_>, message: &[u8]) -> Result<Step, Failure> {
         let Self { mechanism, state } = self;
         if let State::Refused(failure) = state {
             return Err(failure);
         }
+
         let is_short = mechanism == Mechanism::OauthBearer || message.len() <= MESSAGE_BYTES_MAX;
         let message = std::str::from_utf8(message).ok().filter(|_| is_short);
         let message = message.ok_or_else(|| Failure::new("a message is too long, or not UTF-8"))?;
+
         let next = |(challenge, state)| Step::Challenge(challenge, Self { mechanism, state });
         match (state, mechanism) {
             (State::Proof(user, challenged), _) => scram_proof(setting, &user, &challenged, message).await,
@@ -143,7 +145,7 @@ fn by_password(setting: Setting<'_>, user: &str) -> Login {
     Login { principal, ends: None }
 }
 
-/// RFC 4616, with the texts that Kafka's clients show.
+/// Authenticates a SASL/PLAIN message (RFC 4616). The error messages match Kafka's, because clients display them.
 async fn plain(setting: Setting<'_>, message: &str) -> Result<Step, Failure> {
     let malformed = |told: &str| Err(Failure::new("a malformed PLAIN message").telling(told));
     let (acts_as, user, password) = match message.splitn(4, '\0').collect::<Vec<_>>()[..] {
@@ -152,6 +154,7 @@ async fn plain(setting: Setting<'_>, message: &str) -> Result<Step, Failure> {
         [acts_as, user, password] => (acts_as, user, password),
         ref parts => return malformed(&format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", parts.len())),
     };
+
     let passwords = &setting.security.passwords;
     let known =
         ScramHash::ALL.iter().filter_map(|hash| Some((*hash, passwords.credential(setting.stored, user, *hash)?)));
@@ -187,7 +190,7 @@ async fn scram_proof(
     message: &str,
 ) -> Result<Step, Failure> {
     let passwords = &setting.security.passwords;
-    // Looked up again: the user may have been deleted since the challenge.
+    // Look up the credential again, because the user may have been deleted since the challenge was sent.
     let verify = || challenged.verify(&passwords.credential(setting.stored, user, challenged.hash)?, message);
     match passwords.prove(setting.address, user, verify).await {
         Some(own_proof) => Ok(Step::Done(own_proof, by_password(setting, user))),
@@ -195,7 +198,7 @@ async fn scram_proof(
     }
 }
 
-/// The name that the client wants to act under, and its token (RFC 7628, 3.1).
+/// Parses an OAUTHBEARER message into its optional authorization id and its token (RFC 7628, section 3.1).
 fn bearer(message: &str) -> Option<(Option<String>, &str)> {
     let (acts_as, pairs) = scram::split_header(message)?;
     let mut pairs = pairs.strip_prefix('\x01')?.strip_suffix("\x01\x01")?.split('\x01');

@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802) without channel binding, for both ends. Like Kafka, it takes names and passwords as they are.
+//! The client and server sides of SCRAM (RFC 5802), without channel binding. As in Kafka, user names and passwords are not normalized.
 
 use std::num::NonZeroU32;
 
@@ -29,18 +29,18 @@ fn xor(a: &[u8], b: &[u8]) -> Vec<u8> {
     a.iter().zip(b).map(|(a, b)| a ^ b).collect()
 }
 
-/// A nonce or a salt that cannot be guessed. It comes from the system: the broker's seed is no secret.
+/// Generates an unpredictable nonce or salt. Uses the operating system's random source, because the broker's seed is not secret.
 ///
 /// # Panics
-/// If the system has no random numbers.
+/// Panics if the operating system's random source fails.
 #[must_use]
 pub fn nonce() -> String {
     let mut bytes = [0; 24];
-    ring::rand::SystemRandom::new().fill(&mut bytes).expect("the system has random numbers");
+    ring::rand::SystemRandom::new().fill(&mut bytes).expect("the system random source is available");
     STANDARD.encode(bytes)
 }
 
-/// The password after so many rounds of the hash. That takes milliseconds.
+/// Derives the salted password with `iterations` rounds of PBKDF2. Takes milliseconds of CPU time.
 #[must_use]
 pub fn salted_password(hash: ScramHash, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
     let (mac, rounds) = algorithms(hash);
@@ -50,21 +50,20 @@ pub fn salted_password(hash: ScramHash, password: &str, salt: &[u8], iterations:
     salted
 }
 
-/// What a broker stores of a salted password.
+/// Derives the credential that the broker stores from a salted password.
 #[must_use]
 pub fn credential(hash: ScramHash, salted_password: &[u8], salt: &[u8], iterations: u32) -> Credential {
     let stored_key = digest(hash, &mac(hash, salted_password, b"Client Key"));
     Credential { salt: salt.to_vec(), iterations, stored_key, server_key: mac(hash, salted_password, b"Server Key") }
 }
 
-/// Whether this is the credential's password. That takes milliseconds.
+/// Returns whether `password` matches the stored credential. Takes milliseconds of CPU time.
 pub(super) fn is_password(hash: ScramHash, known: &Credential, password: &str) -> bool {
     let salted = salted_password(hash, password, &known.salt, known.iterations);
     credential(hash, &salted, &known.salt, known.iterations).stored_key.ct_eq(&known.stored_key).into()
 }
 
-/// Splits off the header that SCRAM and OAUTHBEARER begin with (RFC 5801). Returns the name that the client wants to act
-/// under, if it gives one, and the rest.
+/// Splits off the GS2 header (RFC 5801) that starts SCRAM and OAUTHBEARER messages. Returns the optional authorization id and the rest of the message.
 pub(super) fn split_header(message: &str) -> Option<(Option<String>, &str)> {
     let (acts_as, rest) = message.strip_prefix("n,").or_else(|| message.strip_prefix("y,"))?.split_once(',')?;
     match acts_as {
@@ -78,7 +77,7 @@ fn unescape(name: &str) -> Option<String> {
     (is_valid && !name.is_empty()).then(|| name.replace("=2C", ",").replace("=3D", "="))
 }
 
-/// A client's first message.
+/// A parsed SCRAM client-first message.
 pub(super) struct ClientFirst<'a> {
     pub(super) user: String,
     pub(super) acts_as: Option<String>,
@@ -94,12 +93,12 @@ impl<'a> ClientFirst<'a> {
         let user = unescape(parts.next()?.strip_prefix("n=")?)?;
         let is_nonce = |nonce: &&str| !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic());
         let nonce = parts.next()?.strip_prefix("r=").filter(is_nonce)?;
-        // The name would be that of a delegation token.
+        // Reject delegation token authentication, in which the user name is a token id.
         let is_token = parts.any(|extension| extension == "tokenauth=true");
         (!is_token).then(|| Self { user, acts_as, header: &message[..message.len() - bare.len()], bare, nonce })
     }
 
-    /// The broker's first message, and what it needs to check the client's answer.
+    /// Returns the server-first message and the state needed to verify the client-final message.
     pub(super) fn challenge(&self, hash: ScramHash, known: &Credential, own_nonce: &str) -> (String, Challenged) {
         let (salt, nonce) = (STANDARD.encode(&known.salt), format!("{}{own_nonce}", self.nonce));
         let message = format!("r={nonce},s={salt},i={}", known.iterations);
@@ -108,7 +107,7 @@ impl<'a> ClientFirst<'a> {
     }
 }
 
-/// The broker's end, when it has sent its challenge.
+/// The server's SCRAM state after it has sent its challenge.
 pub(super) struct Challenged {
     pub(super) hash: ScramHash,
     binding: String,
@@ -118,12 +117,12 @@ pub(super) struct Challenged {
 }
 
 impl Challenged {
-    /// Checks the client's final message. Returns the broker's, if the client has the password.
+    /// Verifies the client-final message. Returns the server-final message if the client's proof is valid.
     pub(super) fn verify(&self, known: &Credential, message: &str) -> Option<String> {
         let (before, proof) = message.rsplit_once(",p=")?;
         let mut parts = before.split(',');
         let (binding, nonce) = (parts.next()?.strip_prefix("c=")?, parts.next()?.strip_prefix("r=")?);
-        // librdkafka before 2.6.1 repeats its own nonce in front. The broker's part is there all the same.
+        // librdkafka before 2.6.1 prepends its own nonce a second time. This is safe to accept, because the broker's nonce is still included.
         let is_fresh = nonce == self.nonce || nonce.strip_prefix(&self.client_nonce) == Some(&self.nonce);
         let proof = STANDARD.decode(proof).ok().filter(|proof| proof.len() == known.stored_key.len())?;
         let all = format!("{},{before}", self.so_far);
@@ -134,7 +133,7 @@ impl Challenged {
     }
 }
 
-/// A client's end.
+/// The client side of a SCRAM exchange.
 #[derive(Debug)]
 pub struct Client {
     hash: ScramHash,
@@ -143,21 +142,20 @@ pub struct Client {
 }
 
 impl Client {
-    /// Begins an exchange, with a new [`nonce`].
+    /// Starts an exchange. Pass a newly generated [`nonce`].
     #[must_use]
     pub fn new(hash: ScramHash, user: &str, nonce: String) -> Self {
         let bare = format!("n={},r={nonce}", user.replace('=', "=3D").replace(',', "=2C"));
         Self { hash, nonce, bare }
     }
 
-    /// The first message.
+    /// Returns the client-first message.
     #[must_use]
     pub fn first(&self) -> String {
         format!("n,,{}", self.bare)
     }
 
-    /// The answer to the broker's challenge, and the message with which the broker must prove itself then. `None` if the
-    /// challenge is malformed, not for this exchange, or asks for rounds beyond Kafka's limits.
+    /// Returns the client-final message and the server-final message to expect from the broker. Returns `None` if the challenge is malformed, has the wrong nonce, or has an iteration count outside Kafka's limits.
     #[must_use]
     pub fn answer(&self, password: &str, challenge: &str) -> Option<(String, String)> {
         let (hash, mut parts) = (self.hash, challenge.split(','));
@@ -178,7 +176,7 @@ impl Client {
 mod tests {
     use super::*;
 
-    /// The example of RFC 7677, section 3.
+    /// Uses the test vector from RFC 7677, section 3.
     #[test]
     fn both_ends_say_what_the_standard_says_and_a_repeated_answer_proves_nothing() {
         let (hash, salt) = (ScramHash::Sha256, STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap());

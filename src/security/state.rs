@@ -1,4 +1,4 @@
-//! A broker's certificates, secrets and keys, as its configuration names them.
+//! Loads and reloads a broker's configured certificates, secrets and keys.
 
 use std::io;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::config::{CertificateFiles, ClientCertificates, Config, Listener, Mech
 use crate::metrics::SecurityMetrics;
 use crate::net::{Connection, Network};
 
-/// How often files are read again.
+/// The interval at which certificate, key and secret files are reloaded.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
-/// From how long before the certificate's end the log warns, once a day.
+/// How long before a certificate expires the broker starts to log a daily warning.
 const WARN_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const DAY_SECONDS: i64 = 86_400;
 
-/// What a broker needs to tell who a client or another broker is.
+/// The state that a broker needs to authenticate clients and other brokers.
 pub struct Security {
     certificates: PortCertificates,
     rules: PrincipalRules,
@@ -36,39 +36,39 @@ pub struct Security {
     pub(super) issuer: Option<Issuer>,
     admin_token: Option<Reloaded<String>>,
     clock: Arc<dyn Clock>,
-    /// The network for other brokers.
+    /// The network for inter-broker connections.
     pub peer_network: Arc<dyn Network>,
     /// The network for the admin port.
     pub admin_network: Arc<dyn Network>,
-    /// Where metrics are pushed, if anywhere.
+    /// The OTLP collector that metrics are pushed to, if configured.
     pub collector: Option<Arc<Collector>>,
-    /// The principals that may do everything.
+    /// The principals that bypass all ACL checks.
     pub super_users: Vec<String>,
     /// The mechanisms that SASL listeners offer.
     pub mechanisms: Vec<Mechanism>,
-    /// After how long a client has to sign in again.
+    /// The maximum session lifetime, after which a client must re-authenticate.
     pub session_max: Option<Duration>,
-    /// Whether the configuration has any way to tell clients apart.
+    /// Whether any client authentication or a super user is configured.
     pub is_configured: bool,
-    /// The audit log, if there is one.
+    /// The audit log, if enabled.
     pub audit: Option<Audit>,
-    /// What clients have used of their quotas.
+    /// The token buckets that track each client's quota usage.
     pub quotas: Buckets,
-    /// What is counted.
+    /// The security metrics.
     pub metrics: SecurityMetrics,
 }
 
 impl Security {
-    /// Reads the files that the configuration names. Blocks.
+    /// Loads the configured certificates, secrets and keys. Performs blocking I/O.
     ///
     /// # Errors
-    /// Which key names what cannot be used, and why.
+    /// Returns a message with the config key whose value cannot be used, and the reason.
     pub fn open(config: &Config, network: &Arc<dyn Network>, clock: &Arc<dyn Clock>) -> Result<Self, String> {
         let (certificates, metrics) = (PortCertificates::open(config)?, SecurityMetrics::default());
         let secure = |callers: Option<Callers>, own: &CertificateFiles| {
             let Some(callers) = callers else { return Ok(Arc::clone(network)) };
             let certificates =
-                certificates.of(own).cloned().ok_or("tls: TLS is asked for, and there is no certificate")?;
+                certificates.of(own).cloned().ok_or("tls: TLS is enabled, but no certificate is configured")?;
             let secure = SecureNetwork::new(Arc::clone(network), certificates, callers, metrics.clone());
             Ok::<Arc<dyn Network>, String>(Arc::new(secure))
         };
@@ -79,6 +79,7 @@ impl Security {
                 is_optional: how == PeerTls::Optional,
             }),
         };
+
         let issuer = Issuer::open(&config.oauth)?;
         let mut mechanisms = config.security.mechanisms.clone();
         mechanisms.retain(|mechanism| *mechanism != Mechanism::OauthBearer || issuer.is_some());
@@ -86,6 +87,7 @@ impl Security {
         let listeners = config.kafka.all_listeners();
         let knows_users =
             listeners.iter().any(|it| it.authenticates() || it.client_certificates != ClientCertificates::None);
+
         Ok(Self {
             peer_network: secure(brokers, &config.cluster.certificate)?,
             admin_network: secure(config.admin.tls.then_some(Callers::All), &config.admin.certificate)?,
@@ -106,25 +108,25 @@ impl Security {
         })
     }
 
-    /// The principal of a user.
+    /// Returns the principal for a user name.
     #[must_use]
     pub fn principal(&self, user: &str) -> Principal {
         Principal::new(user, &self.super_users)
     }
 
-    /// The principal of a client that has not said who it is.
+    /// Returns the principal for an unauthenticated client.
     #[must_use]
     pub fn anonymous(&self) -> Principal {
         self.principal(ANONYMOUS)
     }
 
-    /// Whether the configuration has this user's password.
+    /// Returns whether this user's password is set in the broker configuration.
     #[must_use]
     pub fn has_password_of(&self, user: &str) -> bool {
         self.passwords.is_configured(user)
     }
 
-    /// Whether a request to the admin port may read, with this `Authorization` header.
+    /// Returns whether the given `Authorization` header grants read access to the admin port.
     #[must_use]
     pub fn admits_to_admin(&self, authorization: Option<&str>) -> bool {
         let Some(token) = &self.admin_token else { return true };
@@ -133,10 +135,10 @@ impl Security {
         given.is_some_and(|(_, given)| given.as_bytes().ct_eq(token.get().as_bytes()).into())
     }
 
-    /// Makes the TLS handshake with a client. Returns the subject of its certificate too, if it has shown one.
+    /// Performs the TLS handshake with a client. Returns the connection and the subject of the client certificate, if the client presented one.
     ///
     /// # Errors
-    /// Those of the connection; `InvalidData`, with the mistake, if the client is refused.
+    /// Returns the connection's I/O errors, or `InvalidData` with the reason if the client is rejected.
     pub async fn accept(
         &self,
         connection: Connection,
@@ -145,7 +147,7 @@ impl Security {
         self.accept_with(&CertificateFiles::default(), connection, clients).await
     }
 
-    /// As [`Security::accept`], for a listener that may have its own certificate.
+    /// Performs the handshake like [`Security::accept`], using the listener's own certificate if it has one.
     pub(crate) async fn accept_on(
         &self,
         listener: &Listener,
@@ -174,17 +176,17 @@ impl Security {
         Ok((connection, subject.transpose()?))
     }
 
-    /// The principal of a certificate's subject; `None` if no rule gives it a name.
+    /// Maps a certificate subject to a principal. Returns `None` if no principal rule produces a valid name.
     #[must_use]
     pub fn principal_of_subject(&self, subject: &str) -> Option<Principal> {
-        // cert-manager issues certificates with an empty subject, which are `User:` in Kafka too.
+        // cert-manager issues certificates with an empty subject. As in Kafka, they map to the principal `User:`.
         self.rules
             .name_of(subject)
             .filter(|name| (!name.is_empty() || subject.is_empty()) && crate::machine::access::is_plain_name(name))
             .map(|name| self.principal(&name))
     }
 
-    /// Keeps certificates, secrets and keys current. Returns at once if there are none.
+    /// Periodically reloads certificates, secrets and keys. Returns immediately if none are configured.
     pub async fn keep_current(self: Arc<Self>) {
         let has_secrets = self.passwords.admin.is_some()
             || self.admin_token.is_some()
@@ -192,6 +194,7 @@ impl Security {
         if self.certificates.all().next().is_none() && self.issuer.is_none() && !has_secrets {
             return;
         }
+
         let files = async {
             let mut warned_on = None;
             loop {
@@ -211,7 +214,7 @@ impl Security {
         tokio::join!(files, keys);
     }
 
-    /// Returns how many sets of files cannot be used. Blocks.
+    /// Reloads all files and returns the number of file sets that cannot be used. Performs blocking I/O.
     fn reload(&self) -> i64 {
         let reloaded = [
             self.passwords.admin.as_ref().map(Reloaded::reload),
@@ -233,10 +236,10 @@ impl Security {
             if left < 0 {
                 tracing::warn!(
                     days_left = days, %file,
-                    "this broker's certificate has expired, and clients refuse it: replace its files"
+                    "this broker's certificate has expired and clients reject it: replace the certificate files"
                 );
             } else {
-                tracing::warn!(days_left = days, %file, "this broker's certificate expires soon: replace its files");
+                tracing::warn!(days_left = days, %file, "this broker's certificate expires soon: replace the certificate files");
             }
         }
     }

@@ -56,12 +56,12 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     Some(out)
 }
 
-/// Prints an OID. The parser's own printing is wrong from 2.40 on and for arcs above 64 bits, such as UUIDs.
+/// Formats an OID in dotted notation. The parser's own formatting is wrong for OIDs from 2.40 upward and for arcs larger than 64 bits, such as UUIDs.
 fn dotted(encoded: &[u8]) -> Option<String> {
     let decode =
         |arc: &[u8]| arc.iter().try_fold(0_u128, |value, byte| Some(value.checked_mul(128)? | u128::from(byte & 0x7f)));
     let mut arcs = encoded.split_inclusive(|byte| byte & 0x80 == 0).map(decode);
-    // The first two arcs share a number (X.690, section 8.19.4).
+    // The first two arcs are encoded as one number (X.690, section 8.19.4).
     let first = arcs.next()??;
     let top = (first / 40).min(2);
     arcs.try_fold(format!("{top}.{}", first - 40 * top), |text, arc| Some(format!("{text}.{}", arc?)))

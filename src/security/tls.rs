@@ -1,4 +1,4 @@
-//! TLS client configurations, and handshakes on connections of the network seam.
+//! TLS client configurations, and TLS handshakes over a `Connection`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,29 +18,29 @@ use super::{pem, reloaded, tls_error};
 use crate::config::{CertificateFiles, Config, Tls};
 use crate::net::{Connection, PeerClosed};
 
-/// The names of the files in `tls.dir`: the certificate, its key, and the authority.
+/// The file names in `tls.dir`: the certificate, its private key and the CA certificate.
 pub const FILES: [&str; 3] = Tls::FILES;
 /// The first byte of every TLS connection.
 const HANDSHAKE: u8 = 0x16;
-/// rustls reads 4 KiB at a time: without a buffer before it, each is a system call.
+/// The read buffer size. rustls reads 4 KiB at a time, so without a buffer each of those reads would be a system call.
 const READ_BYTES: usize = 64 << 10;
 
-/// When each certificate of a file expires, in seconds since the Unix epoch. Blocks.
+/// Returns the expiry time of each certificate in a file, in seconds since the Unix epoch. Performs blocking I/O.
 pub(crate) fn expiries(path: &Path) -> Result<Vec<i64>, String> {
     let all = parse_trusted(path, &reloaded::read(path)?, &[pem::SERVER_AUTH, pem::CLIENT_AUTH])?;
     let all: Option<_> = all.iter().map(|der| Some(x509::expiry(&x509::parse(der)?))).collect();
-    all.ok_or_else(|| format!("{} has a broken certificate", path.display()))
+    all.ok_or_else(|| format!("{} contains a malformed certificate", path.display()))
 }
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    #[expect(deprecated, reason = "it has no post-quantum key exchange, which `docs/security.md` says")]
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, as documented in `docs/security.md`")]
     let mut provider = rustls::crypto::ring::default_provider();
-    // The fastest that all clients have comes first.
+    // Prefer the fastest cipher suite that all clients support.
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)
 }
 
-/// Returns the certificates of a trust store, of which at least one is valid.
+/// Returns the certificates in a trust store that can be parsed. Fails if there are none.
 pub(super) fn parse_trusted(
     path: &Path,
     bytes: &[u8],
@@ -78,16 +78,15 @@ pub(super) fn client(verifier: ServerVerifier, own: Option<&Identity>) -> Result
     }))
 }
 
-/// How a client connects: it trusts the certificates in `ca`, or else the system's, and presents a certificate with its
-/// key if it has one. Blocks.
+/// Builds a TLS client configuration that trusts the certificates in `ca`, or the system trust store if `ca` is `None`. `own` is an optional client certificate and its key. Performs blocking I/O.
 ///
 /// # Errors
-/// Which file cannot be used, and why.
+/// Returns a message with the file that cannot be used, and the reason.
 pub fn client_config(ca: Option<&Path>, own: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>, String> {
     profile_config(ca, own, true)
 }
 
-/// As [`client_config`], for a client profile, which may turn off the host name check.
+/// Builds a configuration like [`client_config`] for a client profile, which may disable host name verification.
 pub(crate) fn profile_config(
     ca: Option<&Path>,
     own: Option<(&Path, &Path)>,
@@ -100,8 +99,7 @@ pub(crate) fn profile_config(
     client(ServerVerifier { trust, check, own: None }, own.map(read_identity).transpose()?.as_ref())
 }
 
-/// How the console and diagnostics connect to the port of this machine's broker that has the files `own`, and to the same
-/// port of other brokers. With `presents_certificate`, they authenticate as the broker. Blocks.
+/// Builds the TLS configuration that the console and diagnostics use to connect to a port of the local broker, and to the same port of other brokers. `own` is that port's certificate files. If `presents_certificate` is set, the client authenticates with the broker's certificate. Performs blocking I/O.
 pub(crate) fn local_config(
     config: &Config,
     own: &CertificateFiles,
@@ -110,7 +108,7 @@ pub(crate) fn local_config(
     let files = config.tls.files_of(own);
     let ca = files.ca.as_deref().filter(|ca| ca.exists());
     let mut trusted = ca.map(read_certificates).transpose()?.unwrap_or_default();
-    // A port's own certificate may be a public one, which the CA for clients has not signed.
+    // A port's own certificate may be issued by a public CA rather than by the CA that signs client certificates.
     let is_public = ca.is_none() || own.cert.is_some();
     if is_public {
         trusted.extend(system_certificates());
@@ -127,27 +125,27 @@ pub(crate) fn local_config(
     client(verifier, identity.as_ref().filter(|_| presents_certificate))
 }
 
-/// Accepts any server certificate: only for probes, which send no secret.
+/// Builds a client configuration that accepts any server certificate. Use it only for probes, which send no secrets.
 pub(crate) fn unverified_config() -> Result<Arc<ClientConfig>, String> {
     client(ServerVerifier { trust: trust_store(Vec::new()), check: ServerCheck::AnyCertificate, own: None }, None)
 }
 
-/// A host as certificates name it.
+/// Parses a host name or IP address into the server name that certificates are verified against.
 ///
 /// # Errors
-/// If it is no DNS name and no address.
+/// Fails if `host` is neither a DNS name nor an IP address.
 pub fn server_name(host: &str) -> Result<ServerName<'static>, String> {
-    ServerName::try_from(host.to_owned()).map_err(|_| format!("{host:?} is no DNS name and no IP address"))
+    ServerName::try_from(host.to_owned()).map_err(|_| format!("{host:?} is not a DNS name or an IP address"))
 }
 
-/// Waits for a connection's first byte, and leaves it to be read. Returns whether it begins a TLS handshake.
+/// Peeks at a connection's first byte and returns whether that byte starts a TLS handshake.
 pub(super) async fn begins_with_tls(connection: Connection) -> io::Result<(Connection, bool)> {
     let mut reader = BufReader::with_capacity(READ_BYTES, connection.reader);
     let is_tls = *reader.fill_buf().await?.first().ok_or(io::ErrorKind::UnexpectedEof)? == HANDSHAKE;
     Ok((Connection { reader: Box::new(reader), ..connection }, is_tls))
 }
 
-/// Takes a connection that [`begins_with_tls`]. Returns the client's certificate too, which is valid.
+/// Performs the server side of the handshake on a connection that [`begins_with_tls`]. Also returns the verified client certificate, if any.
 pub(super) async fn accept(
     config: Arc<ServerConfig>,
     connection: Connection,
@@ -162,10 +160,10 @@ pub(super) async fn accept(
     Ok((split(stream, peer, probe), certificate))
 }
 
-/// Begins TLS with a server that has to have a certificate for `name`. What is written must be flushed.
+/// Performs the client side of the handshake and verifies the server's certificate for `name`. Writes to the returned connection must be flushed.
 ///
 /// # Errors
-/// Those of the connection; `InvalidData` if the handshake fails.
+/// Returns the connection's I/O errors, or `InvalidData` if the handshake fails.
 pub async fn connect(
     config: Arc<ClientConfig>,
     name: ServerName<'static>,

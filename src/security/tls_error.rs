@@ -1,4 +1,4 @@
-//! TLS errors in words that name the cause and the fix.
+//! Turns TLS errors into messages that name the cause and the fix.
 
 use std::io;
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use rustls::{CertificateError, Error, OtherError};
 #[error("{0}")]
 struct Refusal(String);
 
-/// Refuses a peer's certificate. `why` includes the fix.
+/// Creates an error that rejects a peer's certificate. `why` should include the fix.
 pub(super) fn refusal(why: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(Refusal(why)))).into()
 }
 
-/// The TLS error behind an I/O error, if there is one.
+/// Returns the TLS error that an I/O error wraps, if any.
 pub(crate) fn cause(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// Describes an error. rustls would print a [`refusal`] in its debug form.
+/// Formats a TLS error as a readable message. rustls itself would print a [`refusal`] in its `Debug` format.
 pub(crate) fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(CertificateError::Other(other)) if other.0.is::<Refusal>() => other.0.to_string(),

@@ -1,4 +1,4 @@
-//! Checks signed JSON Web Tokens (RFC 7519) against public keys (RFC 7517). No error quotes a token.
+//! Validates signed JSON Web Tokens (RFC 7519) against public keys (RFC 7517). Error messages never include the token.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BASE64;
@@ -10,14 +10,14 @@ use crate::config::Oauth;
 use crate::ids::Timestamp;
 use crate::machine::access::is_plain_name;
 
-/// Larger than what issuers send, and small enough to be parsed before its signature is checked.
+/// The maximum token size. It exceeds what issuers send, but is small enough to parse safely before the signature is verified.
 const TOKEN_BYTES_MAX: usize = 64 << 10;
 
 /// The public keys of an issuer.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     usable: Vec<Key>,
-    /// How many keys the set has, including those for encryption and of unknown types.
+    /// The total number of keys in the set, including encryption keys and keys of unknown types.
     listed: usize,
 }
 
@@ -43,7 +43,7 @@ struct Header {
     crit: Option<serde::de::IgnoredAny>,
 }
 
-/// Why a token is refused.
+/// The reason why a token was rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refused {
     #[error("the token's key is not among the issuer's (oauth.jwks)")]
@@ -54,16 +54,16 @@ pub(super) enum Refused {
     Invalid(&'static str),
 }
 
-/// What a valid token says.
+/// The claims of a valid token.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) user: String,
-    /// When its session ends: at its expiry or, if that seems to have passed, after the clock skew.
+    /// The end of the session: the token's expiry time, plus the allowed clock skew if the token already appears to have expired.
     pub(super) ends: Timestamp,
 }
 
 impl Keys {
-    /// A set without usable keys is valid: it withdraws all keys.
+    /// Parses a JSON Web Key Set. A set without usable keys is valid and revokes all previous keys.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Set {
@@ -71,9 +71,10 @@ impl Keys {
         }
         let text = crate::config::lenient::decode(bytes).map_err(|error| error.to_string())?;
         let set = serde_json::from_str::<Set>(&text);
-        let Set { keys } = set.map_err(|error| format!("line {} is not that of a JSON Web Key Set", error.line()))?;
+        let Set { keys } = set.map_err(|error| format!("invalid JSON Web Key Set at line {}", error.line()))?;
         let listed = keys.len();
-        // Some issuers write null for unused members. Keys of other kinds may have other members.
+
+        // Remove null members, which some issuers write for unused fields. Skip keys that do not parse, since other key types may have different members.
         let read = |mut key: Value| {
             key.as_object_mut()?.retain(|_, member| !member.is_null());
             serde_json::from_value(key).ok()
@@ -85,7 +86,7 @@ impl Keys {
         Ok(Self { usable: keys, listed })
     }
 
-    /// Whether the set has keys, but none for signatures: probably the wrong file.
+    /// Returns whether the set has keys but no signing key, which usually means that the wrong file is configured.
     pub(super) fn has_only_unusable(&self) -> bool {
         self.usable.is_empty() && self.listed > 0
     }
@@ -100,6 +101,7 @@ impl Keys {
         if header.crit.is_some() {
             return Err(Refused::Invalid("has critical extensions"));
         }
+
         let algorithm =
             Algorithm::by_name(&header.alg).ok_or(Refused::Invalid("is not signed with a public key's algorithm"))?;
         let mut keys = self.usable.iter().filter(|key| header.kid.is_none() || key.kid == header.kid).peekable();
@@ -113,7 +115,7 @@ impl Keys {
     }
 }
 
-/// `none` and the algorithms with a shared secret are not among these: a public key would do as that secret.
+/// A supported signature algorithm. `none` and the shared-secret (HMAC) algorithms are excluded, because an attacker could use the public key as the secret.
 enum Algorithm {
     Rsa(&'static RsaParameters),
     Curve(&'static str, &'static dyn VerificationAlgorithm),
@@ -137,14 +139,14 @@ impl Algorithm {
 
     fn verify(&self, key: &Key, message: &[u8], signature: &[u8]) -> Option<()> {
         let bytes = |text: &str| BASE64.decode(text).ok();
-        // Java writes a sign byte in front.
+        // Strip leading zeros, because Java prepends a sign byte.
         let number = |text: &str| Some(bytes(text)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
         match (self, &*key.kty) {
             (Self::Rsa(parameters), "RSA") => RsaPublicKeyComponents { n: number(&key.n)?, e: number(&key.e)? }
                 .verify(parameters, message, signature)
                 .ok(),
             (Self::Curve(curve, algorithm), "EC" | "OKP") if *curve == key.crv => {
-                // 4 begins a point with both coordinates.
+                // The prefix 4 marks an uncompressed point.
                 let point =
                     if key.kty == "EC" { [vec![4], bytes(&key.x)?, bytes(&key.y)?].concat() } else { bytes(&key.x)? };
                 UnparsedPublicKey::new(*algorithm, point).verify(message, signature).ok()
@@ -163,11 +165,13 @@ fn check_claims(claims: &Value, oauth: &Oauth, now: Timestamp) -> Result<Claims,
     let ends = if now.0 < expiry { expiry } else { expiry.saturating_add(skew) };
     require(now.0 < ends, "has expired")?;
     require(claims.get("nbf").is_none() || time("nbf").is_some_and(|from| from <= now.0 + skew), "is not valid yet")?;
+
     let issuer = claims["iss"].as_str();
     require(issuer.is_some() && issuer == oauth.issuer.as_deref(), "is of another issuer (oauth.issuer)")?;
     let audience = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
     let is_for_us = audience.iter().any(|named| oauth.audience.iter().any(|ours| named == ours));
     require(is_for_us, "is for another audience (oauth.audience)")?;
+
     let user = claims[&oauth.principal_claim].as_str().filter(|user| !user.trim().is_empty() && is_plain_name(user));
     let user = user.ok_or(Refused::Invalid("names no user (oauth.principal_claim)"))?;
     Ok(Claims { user: user.to_owned(), ends: Timestamp(ends) })

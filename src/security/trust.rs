@@ -1,7 +1,6 @@
 //! Verifies a peer's certificate against a trust store.
 //!
-//! A listed certificate is always trusted by exact match. It may sign others only if it is a CA. Path validation is
-//! webpki's, also for X.509 v1 leaves: see [`Normalized`].
+//! A certificate in the trust store is always trusted by exact match, but it may sign other certificates only if it is a CA. webpki performs path validation, including for X.509 v1 leaf certificates (see [`Normalized`]).
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use super::subject::distinguished_name;
 use super::tls_error::refusal;
 use super::x509::{self, CommonName, Normalized};
 
-/// The largest RSA key that ring verifies with.
+/// The maximum RSA key size that `ring` supports for verification.
 const RSA_BITS_MAX: usize = 8192;
 
 #[derive(Debug)]
@@ -47,7 +46,7 @@ impl TrustStore {
         Self { authorities, listed, algorithms }
     }
 
-    /// Checks everything but the host name. Name constraints apply to a CN that `common_name` turns into a host name.
+    /// Verifies everything about a certificate chain except the host name. If `common_name` treats the CN as a host name, name constraints also apply to the CN.
     fn verify(
         &self,
         (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
@@ -78,7 +77,7 @@ impl TrustStore {
         verified.map_err(|error| self.diagnose(error, &parsed, intermediates, role))
     }
 
-    /// Turns webpki's error into one that names the cause.
+    /// Converts a webpki error into an error that names the cause.
     fn diagnose(
         &self,
         error: webpki::Error,
@@ -123,9 +122,9 @@ impl TrustStore {
         refusal(why.to_owned())
     }
 
-    /// Follows the issuers' names, and describes the first signature or issuer that cannot be used.
+    /// Walks the chain by issuer name and describes the first signature or issuer that cannot be used.
     fn unusable_issuer(&self, leaf: &X509Certificate<'_>, intermediates: &[CertificateDer<'_>]) -> Option<String> {
-        /// webpki builds no longer path.
+        /// The maximum length of a certification path that webpki builds.
         const PATH_MAX: usize = 7;
         let presented = intermediates.iter().take(PATH_MAX).map(|der| (der, false));
         let candidates = self.listed.iter().map(|der| (der, true)).chain(presented);
@@ -153,7 +152,7 @@ impl TrustStore {
     }
 }
 
-/// An exact match needs no signature, but its dates and purposes still apply.
+/// Checks a certificate that is itself in the trust store. Its signature is not verified, but its validity period and extended key usage still apply.
 fn check_listed(certificate: &X509Certificate<'_>, role: Role, time: UnixTime) -> Result<(), Error> {
     let unix = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)));
     let not_before = unix(certificate.validity().not_before.timestamp());
@@ -179,7 +178,7 @@ fn wrong_purpose(role: Role) -> Error {
     refusal(format!("the certificate's extended key usage lacks {purpose}: issue it with that usage"))
 }
 
-/// Verifies a rewritten leaf's signature over the bytes that its issuer signed.
+/// Verifies the signature of a rewritten leaf certificate against the original bytes that the issuer signed.
 #[derive(Debug)]
 struct OverOriginal<'a> {
     inner: &'a dyn SignatureVerificationAlgorithm,
@@ -189,7 +188,7 @@ struct OverOriginal<'a> {
 
 impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        // By address, not by content: a copy of the rewritten leaf among the intermediates must not pass as signed.
+        // Compare pointers rather than contents, so that a copy of the rewritten leaf among the intermediates is not accepted as signed.
         let is_leaf = self.rewritten.is_some_and(|rewritten| std::ptr::eq(rewritten, message));
         self.inner.verify_signature(key, if is_leaf { self.original } else { message }, signature)
     }
@@ -217,14 +216,14 @@ pub(super) fn verify_name(
     rustls::client::verify_server_name(&ParsedCertificate::try_from(&normalized.certificate())?, name)
 }
 
-/// What a client checks of a server's certificate.
+/// The checks that a client performs on a server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServerCheck {
-    /// The chain and the host name.
+    /// Verifies the chain and the host name.
     Full(CommonName),
-    /// The chain only: Kafka's empty `ssl.endpoint.identification.algorithm`.
+    /// Verifies only the chain, like an empty `ssl.endpoint.identification.algorithm` in Kafka.
     AnyName,
-    /// Only that the server has the key of the certificate it presents.
+    /// Verifies only that the server holds the private key of the certificate that it presents.
     AnyCertificate,
 }
 
@@ -232,7 +231,7 @@ pub(super) enum ServerCheck {
 pub(super) struct ServerVerifier {
     pub(super) trust: Arc<TrustStore>,
     pub(super) check: ServerCheck,
-    /// The certificate of this machine's broker, which needs no name: only that broker has its key.
+    /// The local broker's certificate. It is exempt from host name verification, because only that broker has the private key.
     pub(super) own: Option<CertificateDer<'static>>,
 }
 
@@ -246,7 +245,7 @@ impl ServerVerifier {
     }
 }
 
-/// The handshake's signature checks, which are the same for both sides.
+/// Generates the handshake signature checks that the client and server verifiers share.
 macro_rules! verify_handshake {
     () => {
         fn verify_tls12_signature(
@@ -288,7 +287,7 @@ impl ServerCertVerifier for ServerVerifier {
             ServerCheck::AnyCertificate => {}
             ServerCheck::AnyName => self.trust.verify((leaf, intermediates), Role::Server, CommonName::InV1, now)?,
             ServerCheck::Full(common_name) => {
-                // An address never matches a CN, so the CN need not satisfy name constraints then.
+                // An IP address never matches a CN, so name constraints need not apply to the CN when connecting by IP address.
                 let constrained =
                     if matches!(name, ServerName::IpAddress(_)) { CommonName::Never } else { common_name };
                 self.trust.verify((leaf, intermediates), Role::Server, constrained, now)?;
@@ -307,14 +306,14 @@ impl ServerCertVerifier for ServerVerifier {
 pub(super) struct ClientVerifier {
     trust: Arc<TrustStore>,
     is_required: bool,
-    /// [`CommonName::InV1`] where the caller goes on to check a name.
+    /// Whether the CN is treated as a host name. Set to [`CommonName::InV1`] if the caller verifies a name after the handshake.
     common_name: CommonName,
     hints: Vec<DistinguishedName>,
 }
 
 impl ClientVerifier {
     pub(super) fn new(trust: &Arc<TrustStore>, is_required: bool, common_name: CommonName) -> Self {
-        // Java presents a certificate only if the server names its issuer.
+        // Java clients present a certificate only if the server lists that certificate's issuer.
         let mut names = Vec::new();
         for certificate in trust.listed.iter().filter_map(|der| x509::parse(der)) {
             let is_authority = x509::is_authority(&certificate, trust.algorithms.all);

@@ -1,4 +1,4 @@
-//! Facts about X.509 certificates, and the rewrite that lets webpki check certificates it cannot parse.
+//! Helpers for inspecting X.509 certificates, and for rewriting certificates that webpki cannot parse into a form that it can verify.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     X509Certificate::from_der(der).ok().filter(|(rest, _)| rest.is_empty()).map(|(_, certificate)| certificate)
 }
 
-/// When a certificate expires, in seconds since the Unix epoch.
+/// Returns a certificate's expiry time in seconds since the Unix epoch.
 pub(super) fn expiry(certificate: &X509Certificate<'_>) -> i64 {
     certificate.validity().not_after.timestamp()
 }
@@ -31,12 +31,12 @@ pub(super) fn is_v1(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V1
 }
 
-/// Compares names only, not the signature.
+/// Returns whether the certificate's issuer name equals the subject of `issuer`. Does not verify the signature.
 pub(super) fn names_issuer(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     certificate.issuer().as_raw() == issuer.subject().as_raw()
 }
 
-/// Whether a trusted certificate may sign others: it has `CA:TRUE`, or is a self-signed root from before extensions.
+/// Returns whether a trusted certificate may sign others: it has `CA:TRUE` or is a self-signed X.509 v1 root.
 pub(super) fn is_authority(
     certificate: &X509Certificate<'_>,
     algorithms: &[&dyn SignatureVerificationAlgorithm],
@@ -48,7 +48,7 @@ pub(super) fn is_authority(
     let key = &certificate.public_key().subject_public_key.data;
     let (message, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
     let is_self_signed = algorithms.iter().any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok());
-    // SHA-1, which old roots often have, and RSA-PSS with a long salt cannot be verified here.
+    // `ring` cannot verify SHA-1 signatures, which are common in old roots, or RSA-PSS signatures with a long salt.
     let is_unverifiable = unsupported_signature(certificate).is_some()
         || certificate.signature_algorithm.algorithm == OID_PKCS1_RSASSAPSS;
     names_issuer(certificate, certificate) && (is_self_signed || is_unverifiable)
@@ -88,20 +88,20 @@ pub(super) fn unsupported_signature(certificate: &X509Certificate<'_>) -> Option
     Some(format!("is signed with {algorithm}, which is not supported: sign it again with SHA-256 or SHA-384"))
 }
 
-/// When the subject's CN stands in for a missing subjectAltName.
+/// Controls when the subject's CN is used in place of a missing subjectAltName.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommonName {
     Never,
-    /// Only in X.509 v1, which has no other place for a name.
+    /// Use the CN only in X.509 v1 certificates, which cannot have a subjectAltName.
     InV1,
-    /// If there is no DNS name among the subjectAltNames, as in Java's host name check.
+    /// Use the CN whenever the subjectAltName has no DNS name, as Java's host name verification does.
     Always,
 }
 
 /// A certificate in the form that webpki accepts: version 3, with its host name in a subjectAltName.
 pub(super) struct Normalized<'a> {
     der: Cow<'a, [u8]>,
-    /// Where the TBSCertificate is in `der`, if it was rewritten.
+    /// The byte range of the TBSCertificate in `der`, if the certificate was rewritten.
     rewritten: Option<Range<usize>>,
 }
 
@@ -128,7 +128,7 @@ impl<'a> Normalized<'a> {
         Some(Self { der: der.into(), rewritten: Some(start..start + parts[0].len()) })
     }
 
-    /// The rewritten TBSCertificate, if there is one. The signature still covers the original.
+    /// Returns the rewritten TBSCertificate, if any. The certificate's signature still covers the original one.
     pub(super) fn rewritten(&self) -> Option<&[u8]> {
         self.rewritten.clone().map(|range| &self.der[range])
     }
@@ -162,7 +162,7 @@ fn as_v3(tbs: &[u8], is_v1: bool, alt_name: Option<Vec<u8>>) -> Option<Vec<u8>> 
     Some(sequence(&fields))
 }
 
-/// The certificate's subjectAltName extension with the most specific CN added, if that can be a host name.
+/// Returns the certificate's subjectAltName extension with the most specific CN added as a DNS name, or `None` if the CN is not a valid host name.
 fn alt_name_extension(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
     let is_host = |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._*".contains(&byte));
     let name = certificate.subject().iter_common_name().last()?.as_str().ok().filter(is_host)?;
@@ -178,7 +178,7 @@ fn alt_name_extension(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
     }))
 }
 
-/// The encoded items of a DER sequence.
+/// Returns the encoded items of a DER sequence.
 pub(super) fn items(der: &[u8]) -> Option<Vec<Vec<u8>>> {
     yasna::parse_der(der, |reader| reader.collect_sequence_of(|item| item.read_der())).ok()
 }
