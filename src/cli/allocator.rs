@@ -1,8 +1,6 @@
-//! Gives the memory of partitions that rest back to the system.
+//! Returns the memory of hibernating partitions to the operating system.
 //!
-//! jemalloc returns freed pages while the process allocates, which an idle broker hardly does. Its background threads
-//! do so at any time, but with them large requests' pages go back later. So they run only after partitions have
-//! begun to rest.
+//! jemalloc releases freed pages only while the process allocates, and an idle broker rarely allocates. jemalloc's background threads release pages at any time, but they delay the release of the pages of large requests. The threads are therefore enabled only for a short time after partitions start to hibernate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +8,10 @@ use std::time::Duration;
 use crate::metrics::Metrics;
 
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// For how many looks the threads go on: longer than the ten seconds for which jemalloc keeps a free page.
+/// The number of polls for which the background threads stay enabled. This outlasts the ten seconds for which jemalloc retains a free page.
 const LOOKS: u32 = 4;
 
-/// Runs until it is dropped.
+/// Enables jemalloc's background threads whenever the number of hibernating partitions grows. Runs until dropped.
 pub(super) async fn give_back(metrics: Arc<Metrics>) {
     let (mut resting, mut left) = (0, 0u32);
     loop {

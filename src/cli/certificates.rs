@@ -1,4 +1,4 @@
-//! A directory with a small authority, the certificates that it has signed, and the password and profile of `admin`.
+//! Manages a directory with a private CA, the certificates it has signed, and the password and profile of the `admin` user.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -14,20 +14,20 @@ use crate::security::ADMIN;
 use crate::security::authority::{Authority, Issued};
 use crate::security::tls::FILES;
 
-/// The names by which clients reach a broker on their own machine.
+/// The host names that clients use to reach a broker on the same machine.
 pub(super) const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
-/// For how many days a certificate is valid, unless the arguments say otherwise.
+/// The default validity period of a certificate, in days.
 pub(super) const DAYS: u16 = 365;
-/// For how many days the authority is valid. Replacing it means a change at every client.
+/// The validity period of the CA, in days. It is long because replacing the CA requires a change on every client.
 pub(super) const AUTHORITY_DAYS: u16 = 7300;
-/// A certificate is valid from so many seconds ago, since other machines' clocks may be behind.
+/// The number of seconds by which certificates are backdated, because the clocks of other machines may be behind.
 const BACKDATED: i64 = 3600;
-/// In a broker's directory, the file with the names that its certificate is for.
+/// The file in a broker's directory that lists the host names in the broker's certificate.
 const HOSTS: &str = "hosts";
 const SECRET: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
-/// The directory. Errors are for people.
+/// A certificate directory. Its methods return errors as user-facing messages.
 pub(super) struct Directory {
     path: PathBuf,
     authority: Authority,
@@ -35,13 +35,14 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Opens the directory, and makes the authority and the password if they are missing. It never replaces them.
+    /// Opens the directory, and creates the CA and the admin password if they are missing. Never replaces existing ones.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         let path = std::path::absolute(path).map_err(about(path))?;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(about(&path))?;
-        // Two commands at once would each make an authority, and mix their files.
+        // Without the lock, two concurrent commands would each create a CA and mix up their files.
         let lock = fs::File::open(&path).map_err(about(&path))?;
         lock.lock().map_err(about(&path))?;
+
         let (key, cert) = (path.join("ca.key"), path.join("ca.crt"));
         match (key.exists(), cert.exists()) {
             (true, true) => {}
@@ -52,11 +53,12 @@ impl Directory {
             }
             _ => {
                 return Err(format!(
-                    "{} has only one of ca.key and ca.crt: put the other back, or take a new directory",
+                    "{} contains only one of ca.key and ca.crt: restore the missing file, or use a new directory",
                     path.display()
                 ));
             }
         }
+
         let authority = Authority::open(&fs::read_to_string(&key).map_err(about(&key))?);
         let authority = authority.map_err(|why| format!("{}: {why}", key.display()))?;
         let directory = Self { authority, authority_cert: fs::read_to_string(&cert).map_err(about(&cert))?, path };
@@ -82,7 +84,7 @@ impl Directory {
         self.path.join(format!("broker-{id}"))
     }
 
-    /// The brokers that have got certificates here, each with its names.
+    /// Returns the id and host names of each broker that has a certificate in this directory.
     pub(super) fn brokers(&self) -> Result<Vec<(i32, Vec<String>)>, String> {
         let mut all = Vec::new();
         for entry in fs::read_dir(&self.path).map_err(about(&self.path))? {
@@ -96,19 +98,19 @@ impl Directory {
         Ok(all)
     }
 
-    /// Makes a broker's certificate.
+    /// Issues a broker certificate.
     pub(super) fn broker(&self, id: i32, hosts: &[String], days: u16) -> Result<(), String> {
         self.store(&self.of_broker(id), &self.authority.broker(&format!("broker-{id}"), hosts, valid(days))?)?;
         replace(&self.of_broker(id).join(HOSTS), &(hosts.join("\n") + "\n"), PUBLIC)
     }
 
-    /// Makes a client's certificate, and returns its directory.
+    /// Issues a client certificate and returns its directory.
     pub(super) fn client(&self, name: &str, days: u16) -> Result<PathBuf, String> {
         let directory = self.path.join(format!("client-{name}"));
         self.store(&directory, &self.authority.client(name, valid(days))?).map(|()| directory)
     }
 
-    /// A broker that looks between two files finds a key that does not fit, and keeps the old pair until its next look.
+    /// Writes the CA certificate, the key and the certificate. A broker that reloads between two of the writes finds a mismatched key, and keeps its old pair until the next reload.
     fn store(&self, directory: &Path, issued: &Issued) -> Result<(), String> {
         fs::create_dir_all(directory).map_err(about(directory))?;
         let [cert, key, ca] = FILES.map(|name| directory.join(name));
@@ -117,7 +119,7 @@ impl Directory {
         replace(&cert, &issued.cert, PUBLIC)
     }
 
-    /// Writes the profile of `admin`, in Java's keys: Kafka's own tools read it, too.
+    /// Writes the profile of `admin` as Java client properties, so that Kafka's own tools can read it too.
     pub(super) fn write_profile(&self, brokers: &str) -> Result<(), String> {
         let password = read_secret(&self.password_file())?.replace('\\', r"\\").replace('"', "\\\"");
         let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -142,14 +144,14 @@ fn about(path: &Path) -> impl FnOnce(io::Error) -> String + use<> {
     move |error| format!("{name}: {error}")
 }
 
-/// Writes a file so that a reader finds the old content or the new one, and never a part.
+/// Replaces a file atomically: a reader sees either the old or the new content, never a partial write.
 fn replace(file: &Path, text: &str, mode: u32) -> Result<(), String> {
     let new = file.with_extension(format!("{:08x}.new", rand::random::<u32>()));
     let mut opened = fs::File::options().write(true).create_new(true).mode(mode).open(&new).map_err(about(file))?;
     let written =
         opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()).and_then(|()| fs::rename(&new, file));
     if written.is_err() {
-        // The first error is the one to tell.
+        // Ignore a failed cleanup and report the write error.
         let _ = fs::remove_file(&new);
     }
     written.map_err(about(file))

@@ -1,4 +1,4 @@
-//! `ottla completion SHELL`: the completion script on stdout.
+//! `ottla completion SHELL`: prints a shell completion script to stdout.
 
 use std::io::{self, Write};
 
@@ -6,20 +6,20 @@ use clap_complete::Shell;
 
 use super::exit::Exit;
 
-/// Print a completion script for a shell.
+/// Print a shell completion script.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  ottla completion bash > ~/.local/share/bash-completion/completions/ottla")]
 pub struct Args {
-    /// The shell.
+    /// The shell to generate the script for.
     shell: Shell,
 }
 
-/// Writes the script for `command`.
+/// Prints the completion script for `command`.
 pub fn run(args: &Args, mut command: clap::Command) -> Exit {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, "ottla", &mut script);
     match io::stdout().write_all(&script) {
         Ok(()) => Exit::Done,
-        Err(_) => Exit::Failed, // the reader of stdout has gone
+        Err(_) => Exit::Failed, // stdout was closed by its reader
     }
 }

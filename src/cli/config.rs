@@ -1,4 +1,4 @@
-//! `ottla config check FILE`, and how every command reads its configuration.
+//! `ottla config check FILE`, and the configuration loading that all commands share.
 
 use std::ffi::OsString;
 use std::fs;
@@ -16,7 +16,7 @@ use crate::config::{Config, Flag, Origin, Problem, Problems, Secret, Sources, ka
 use crate::net::{Network, TokioNetwork};
 use crate::security::Security;
 
-/// Work on configuration files.
+/// Check configuration files.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
@@ -25,44 +25,46 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Check a configuration as `ottla serve` loads it: the file, the environment, and the certificates and secrets that
-    /// they name. Reports every mistake as `file:line: key: what`, and exits with 2 if there is one.
+    /// Validate a configuration file.
+    ///
+    /// Loads the configuration as `ottla serve` does: the file, the environment, and the certificates and secrets that they refer to. Reports each error as `file:line: key: message`, and exits with 2 if there are any.
     #[command(after_help = "Example:\n  ottla config check config/ottla.toml")]
     Check {
-        /// The file.
+        /// The configuration file to check.
         file: PathBuf,
-        /// Check only the file itself, for example one that is meant for another machine.
+        /// Check only the file itself, for example if it is meant for another machine.
         #[arg(long)]
         file_only: bool,
     },
 }
 
-/// Why a configuration could not be loaded.
+/// An error in loading a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The file cannot be read.
     #[error("{}: {source}", file.display())]
     Read {
-        /// The file.
+        /// The path of the configuration file.
         file: PathBuf,
         /// The operating system's error.
         source: io::Error,
     },
-    /// The configuration has mistakes.
+    /// The configuration is invalid.
     #[error(transparent)]
     Wrong(#[from] Problems),
 }
 
-/// Reads a configuration from the file, if there is one, the environment and the flags.
+/// Loads the configuration from an optional file, the environment and the flags.
 ///
 /// # Errors
-/// The file cannot be read, or something in it, the environment or the flags is wrong.
+/// Fails if the file cannot be read, or if the file, the environment or the flags contain an invalid setting.
 pub fn load(file: Option<&Path>, env: Vec<(String, String)>, flags: Vec<Flag>) -> Result<Config, LoadError> {
     let home = env.iter().find(|(name, _)| name == "HOME").map(|(_, home)| PathBuf::from(home));
     let text = file.map(read).transpose()?;
     let name = file.map(|file| file.display().to_string()).unwrap_or_default();
     let file = text.as_deref().map(|text| (name.as_str(), text));
     let mut config = Config::load(&Sources { file, env, flags })?;
+
     paths(&mut config).for_each(|path| *path = normalize_path(path, home.as_deref()));
     if let Some(jwks) = config.oauth.jwks.as_mut().filter(|jwks| jwks.starts_with('~')) {
         *jwks = normalize_path(Path::new(jwks), home.as_deref()).display().to_string();
@@ -70,7 +72,7 @@ pub fn load(file: Option<&Path>, env: Vec<(String, String)>, flags: Vec<Flag>) -
     Ok(config)
 }
 
-/// The keys that name a file or a directory.
+/// Returns all configuration values that are file or directory paths.
 pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
     let (tls, admin) = (&mut config.tls, &mut config.admin);
     let secrets = [&mut config.security.admin_password, &mut admin.token, &mut admin.otlp_authorization];
@@ -91,7 +93,7 @@ pub(super) fn paths(config: &mut Config) -> impl Iterator<Item = &mut PathBuf> {
         .chain([&mut config.broker.data_dir])
 }
 
-/// Returns the environment's variables. Those not in UTF-8 are left out, but [`load`] names any that would set a key.
+/// Returns the environment variables. Variables that are not valid UTF-8 are skipped, except for `OTTLA_*` values, which are converted lossily so that [`load`] can report them.
 #[must_use]
 pub fn environment() -> Vec<(String, String)> {
     let text = |(name, value): (OsString, OsString)| {
@@ -113,7 +115,7 @@ fn read(file: &Path) -> Result<String, LoadError> {
     })
 }
 
-/// Reads the files that a configuration names, as a start does. Creates none.
+/// Reads the files that the configuration refers to, as broker startup does, but creates no files.
 fn check_files(config: &Config) -> Result<(), String> {
     let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = (Arc::new(TokioNetwork), Arc::new(SystemClock));
     Security::open(config, &network, &clock)?;
@@ -127,10 +129,12 @@ pub fn run(args: &Args) -> Exit {
     if let Some(hint) = kafka_hint(&env) {
         eprintln!("ottla: KAFKA_* environment variables are ignored: {hint}");
     }
+
     let checked = load(Some(file), env, Vec::new()).map_err(|error| error.to_string()).and_then(|config| {
         let of_files = if *file_only { Ok(()) } else { check_files(&config) };
         of_files.map_err(|why| format!("{}: {why} (--file-only skips this check)", file.display()))
     });
+
     match checked {
         Ok(()) => {
             println!("{}: ok", file.display());
@@ -152,9 +156,9 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("mine.toml");
         fs::write(&file, "[kafka]\nlisten = 1\n").expect("the file is written");
-        let error = load(Some(&file), Vec::new(), Vec::new()).expect_err("1 is no address").to_string();
+        let error = load(Some(&file), Vec::new(), Vec::new()).expect_err("1 is not an address").to_string();
         assert!(error.starts_with(&format!("{}:2: kafka.listen: ", file.display())), "{error}");
-        let error = load(Some(directory.path()), Vec::new(), Vec::new()).expect_err("a directory is no file");
+        let error = load(Some(directory.path()), Vec::new(), Vec::new()).expect_err("a directory is not a file");
         assert!(matches!(error, LoadError::Read { .. }));
     }
     #[test]
@@ -168,11 +172,11 @@ mod tests {
             all.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
         };
         let file = normalize_path(Path::new("~/mine.toml"), Some(home.path()));
-        let data_dir = |env| load(Some(&file), env, Vec::new()).expect("it is right").broker.data_dir;
+        let data_dir = |env| load(Some(&file), env, Vec::new()).expect("a valid config").broker.data_dir;
         assert_eq!(data_dir(env("x")[..1].to_vec()), home.path().join("data"));
         assert_eq!(data_dir(env("\"/no/such\"\r")), Path::new("/no/such"));
         let odd = home.path().join("data ");
-        fs::create_dir(&odd).expect("the directory is made");
+        fs::create_dir(&odd).expect("the directory is created");
         assert_eq!(data_dir(env(odd.to_str().expect("a name in UTF-8"))), odd);
     }
 
@@ -180,7 +184,7 @@ mod tests {
     fn certificates_and_secrets_are_found_below_the_home_directory() {
         let env = [("HOME", "/h"), ("OTTLA_TLS_DIR", "~/tls"), ("OTTLA_SECURITY_ADMIN_PASSWORD", "file:~/admin")];
         let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
-        let config = load(None, env, Vec::new()).expect("it is right");
+        let config = load(None, env, Vec::new()).expect("a valid config");
         assert_eq!(config.tls.dir, Some("/h/tls".into()));
         assert_eq!(config.security.admin_password, Some(Secret::File("/h/admin".into())));
     }
@@ -190,7 +194,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("mine.toml");
         fs::write(&file, b"[cluster]\nname = \"K\xf6ln\"\n").expect("the file is written");
-        let error = load(Some(&file), Vec::new(), Vec::new()).expect_err("it is Latin-1").to_string();
+        let error = load(Some(&file), Vec::new(), Vec::new()).expect_err("the file is Latin-1").to_string();
         assert!(error.starts_with(&format!("{}:2: byte 0xF6 is not UTF-8", file.display())), "{error}");
     }
 }

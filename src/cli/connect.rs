@@ -1,4 +1,4 @@
-//! Shared by all subcommands that talk to a broker: addresses, login, timeout, failures and their exit codes, printing.
+//! Code shared by all subcommands that connect to a broker: connection flags, errors and their exit codes, and output.
 
 use std::future::Future;
 use std::io::{self, Write};
@@ -14,12 +14,12 @@ use super::shown::{shown, shown_lines};
 use crate::config::{HostPort, Protocol, lenient};
 use crate::protocol::error_code::ErrorCode;
 
-/// How long a broker may take to answer, unless the arguments say otherwise.
+/// The default time to wait for a broker's response.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The port of a broker that was named without one.
+/// The port used for a broker address that has none.
 pub(super) const DEFAULT_PORT: u16 = 9092;
 
-/// The errors with which ACLs refuse a client.
+/// The error codes that indicate an ACL denial.
 const NO_RIGHT: [ErrorCode; 4] = [
     ErrorCode::TOPIC_AUTHORIZATION_FAILED,
     ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -27,11 +27,10 @@ const NO_RIGHT: [ErrorCode; 4] = [
     ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
 ];
 
-/// Where the brokers are.
+/// The flags for connecting to a cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Connect {
-    /// Brokers to ask first; the others are learnt from them. A port left out is 9092. Left out: the profile's, or
-    /// 127.0.0.1:9092.
+    /// Bootstrap brokers. The port defaults to 9092. Defaults to the profile's bootstrap.servers, or else 127.0.0.1:9092.
     #[arg(
         short,
         long,
@@ -41,10 +40,10 @@ pub struct Connect {
         value_parser = brokers
     )]
     pub brokers: Vec<Brokers>,
-    /// Give up when a broker has not answered for so many seconds.
+    /// Seconds to wait for a broker's response.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub timeout: Duration,
-    /// TLS and SASL.
+    /// The TLS and SASL flags.
     #[command(flatten)]
     pub login: Login,
 }
@@ -53,88 +52,90 @@ impl Connect {
     /// Connects to the cluster.
     ///
     /// # Errors
-    /// If a file for the login cannot be used, none of the brokers answers, or one refuses the client.
+    /// Fails if a credentials file cannot be used, no broker responds, or a broker rejects the client.
     pub async fn client(&self) -> Result<Client, Failure> {
         self.client_by(&self.login.profile().map_err(Failure::Usage)?).await
     }
 
-    /// As [`Connect::client`], with the profile that the caller has read.
+    /// Connects to the cluster with a profile that the caller has already read.
     pub(super) async fn client_by(&self, profile: &Profile) -> Result<Client, Failure> {
         let mut all = self.brokers.clone();
         if all.is_empty() {
             let named = brokers(profile.brokers.as_deref().unwrap_or("127.0.0.1"));
             all.push(named.map_err(|why| Failure::Usage(format!("the profile's bootstrap.servers: {why}")))?);
         }
+
         let (addresses, schemes): (Vec<String>, Vec<_>) = all.into_iter().flat_map(|brokers| brokers.0).unzip();
         let scheme = schemes.iter().flatten().next().copied();
         if schemes.iter().flatten().any(|other| Some(*other) != scheme) {
-            return Err(Failure::Usage("the brokers have different protocols before their addresses".to_owned()));
+            return Err(Failure::Usage("the broker addresses have different protocol prefixes".to_owned()));
         }
+
         let credentials = self.login.credentials(profile, scheme).map_err(Failure::Usage)?;
         Ok(Client::connect(&addresses, credentials, self.timeout).await?)
     }
 }
 
-/// The addresses in one value of `--brokers`, each with the protocol before it if that has TLS or a login.
+/// The addresses in one `--brokers` value, each with its protocol prefix if that protocol uses TLS or SASL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Brokers(Vec<(String, Option<Protocol>)>);
 
-/// How results are printed.
+/// The output format of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable output.
     #[default]
     Table,
-    /// For programs: the keys do not change.
+    /// Machine-readable output with stable keys.
     Json,
 }
 
-/// Why a subcommand failed.
+/// The error of a failed subcommand.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The cluster refused, or was not reached.
+    /// The cluster rejected a request or was unreachable.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Input could not be read or output not be written.
+    /// Reading input or writing output failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was read or written.
+        /// The stream or operation that failed.
         what: &'static str,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Data from a broker or a file is damaged or malformed.
+    /// Data from a broker or a file is corrupt or malformed.
     #[error("{}: {problem}", shown(.what))]
     Data {
-        /// Where the data comes from.
+        /// The source of the data.
         what: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// There is no such group.
-    #[error("there is no group {}", shown(.0))]
+    /// The group does not exist.
+    #[error("group {} does not exist", shown(.0))]
     NoGroup(String),
-    /// There is no such user, ACL or quota.
+    /// The user, ACL or quota does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// The arguments do not fit each other, or what they are applied to.
+    /// The arguments conflict with each other or with the resource that they apply to.
     #[error("{0}")]
     Usage(String),
     /// The cluster is not healthy; the details have been printed.
     #[error("the cluster is not healthy")]
     Unhealthy,
-    /// A second signal came while the command was stopping after the first one.
-    #[error("stopped before the group had what was printed: the next to read may print some of it again")]
+    /// A second signal arrived while the command was shutting down after the first.
+    #[error("interrupted before the group's offsets were committed: the next consumer may read some records again")]
     Interrupted,
-    /// A signal came before a transaction's input had ended.
+    /// A signal arrived before the end of a transaction's input.
     #[error("stopped before the end of the input")]
     Stopped,
-    /// Some of several operations failed; each error is on stderr already.
+    /// Some of several operations failed. Each error has already been printed to stderr.
     #[error("{failed} of {of} failed")]
     Partial {
-        /// How many failed.
+        /// The number of failed operations.
         failed: usize,
-        /// How many there were.
+        /// The total number of operations.
         of: usize,
     },
 }
@@ -144,7 +145,7 @@ impl Failure {
     #[must_use]
     pub fn exit(&self) -> Exit {
         match self {
-            // The reader of our output, like `head`, has seen enough.
+            // A reader such as `head` closed our output early, which is not a failure.
             Self::Io { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
             Self::Client(error) if error.is_unreachable() => Exit::Unreachable,
             Self::Client(ClientError::NoPartition { .. }) | Self::NoGroup(_) | Self::NotFound(_) => Exit::NotFound,
@@ -161,19 +162,19 @@ impl Failure {
         }
     }
 
-    /// Whether ACLs have refused the client.
+    /// Returns whether the request was denied by ACLs.
     pub(super) fn lacks_right(&self) -> bool {
         matches!(self, Self::Client(error) if error.code().is_some_and(|code| NO_RIGHT.contains(&code)))
     }
 
-    /// Wraps an error of standard output.
+    /// Wraps an error from writing to standard output.
     #[must_use]
     pub fn stdout(source: io::Error) -> Self {
         Self::Io { what: "standard output", source }
     }
 }
 
-/// Runs a subcommand to its end and says on stderr why it failed, if it did.
+/// Runs a subcommand to completion and prints its error, if any, to stderr.
 pub fn run(command: impl Future<Output = Result<(), Failure>>) -> Exit {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = match runtime {
@@ -191,28 +192,28 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
         eprintln!("ottla: {}", shown_lines(&failure.to_string()));
     }
     if failure.lacks_right() {
-        eprintln!("ottla: this client lacks a right; an administrator finds out why with `ottla acl why`");
+        eprintln!("ottla: this client is not authorized; an administrator can find out why with `ottla acl why`");
     }
     exit
 }
 
-/// Prints text as it is. The caller escapes names that clients have chosen.
+/// Prints text verbatim. The caller must escape any names chosen by clients.
 ///
 /// # Errors
-/// If standard output takes no more.
+/// Fails if writing to standard output fails.
 pub fn print_text(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(Failure::stdout)
 }
 
-/// Prints a JSON value, indented.
+/// Pretty-prints a JSON value.
 ///
 /// # Errors
-/// If standard output takes no more.
+/// Fails if writing to standard output fails.
 pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
     let mut text = String::new();
     for c in format!("{value:#}\n").chars() {
-        // JSON allows DEL and the C1 controls unescaped, and terminals obey them.
+        // JSON allows DEL and the C1 control characters unescaped, but terminals interpret them.
         match c {
             '\u{7f}'..='\u{9f}' => text.push_str(&format!("\\u{:04x}", u32::from(c))),
             _ => text.push(c),
@@ -221,10 +222,10 @@ pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
     print_text(&text)
 }
 
-/// Prints rows under their column names, each column as wide as its widest cell. Control characters are escaped.
+/// Prints a table with a header row. Each column is as wide as its widest cell, and control characters are escaped.
 ///
 /// # Errors
-/// If standard output takes no more.
+/// Fails if writing to standard output fails.
 pub fn print_table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> Result<(), Failure> {
     print_text(&table(columns, rows))
 }
@@ -233,6 +234,7 @@ fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
     let header = columns.map(ToOwned::to_owned);
     let rows: Vec<[String; N]> = rows.iter().map(|row| row.each_ref().map(|cell| shown(cell))).collect();
     let width = |at: usize| std::iter::once(&header).chain(&rows).map(|row| row[at].chars().count()).max().unwrap_or(0);
+
     let mut text = String::new();
     for row in std::iter::once(&header).chain(&rows) {
         let mut line = String::new();
@@ -256,12 +258,12 @@ fn brokers(text: &str) -> Result<Brokers, String> {
         address.map(|address| (address, protocol.map(|(_, protocol)| *protocol)))
     });
     match all.collect::<Result<Vec<_>, _>>()? {
-        none if none.is_empty() => Err("a broker is named host:port".to_owned()),
+        none if none.is_empty() => Err("expected a broker address as host:port".to_owned()),
         all => Ok(Brokers(all)),
     }
 }
 
-/// Reads `host:port`, `host`, `[::1]:port` or `[::1]`.
+/// Parses `host:port`, `host`, `[::1]:port` or `[::1]`.
 fn address(text: &str) -> Result<String, String> {
     let text = lenient::strip_scheme(text)?;
     let has_port = text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
@@ -274,24 +276,25 @@ fn address(text: &str) -> Result<String, String> {
         }
         (false, false) => format!("{text}:{DEFAULT_PORT}"),
     };
-    // `SocketAddr` also reads an IPv6 address with its interface.
+
+    // `SocketAddr` also accepts an IPv6 address with a zone id.
     let is_address = HostPort::parse(&whole).is_some() || whole.parse::<SocketAddr>().is_ok();
-    if is_address { Ok(whole) } else { Err("a broker is named host:port".to_owned()) }
+    if is_address { Ok(whole) } else { Err("expected a broker address as host:port".to_owned()) }
 }
 
-/// Reads a number of seconds, fractions too.
+/// Parses a duration in seconds, which may be fractional.
 pub fn seconds(text: &str) -> Result<Duration, String> {
     let number = lenient::unquoted(text).trim_end_matches('s').trim_end();
-    let number: f64 = number.parse().map_err(|_| "a number of seconds is wanted, without another unit".to_owned())?;
+    let number: f64 = number.parse().map_err(|_| "expected a number of seconds, with no other unit".to_owned())?;
     match Duration::try_from_secs_f64(number) {
         Ok(duration) if !duration.is_zero() && duration <= Duration::from_secs(86_400) => Ok(duration),
-        _ => Err("more than 0 and at most 86400 seconds are wanted".to_owned()),
+        _ => Err("expected more than 0 and at most 86400 seconds".to_owned()),
     }
 }
 
-/// Reads a topic's config, `KEY=VALUE`, without the spaces and quotes around either part.
+/// Parses a topic config given as `KEY=VALUE`, and strips spaces and quotes around both parts.
 ///
-/// A list may stand in brackets, as for Kafka's tools.
+/// A list value may be enclosed in brackets, as in Kafka's tools.
 pub fn config(text: &str) -> Result<(String, String), String> {
     let (key, value) = setting(lenient::unquoted(text))?;
     let value = lenient::unquoted(&value);
@@ -299,11 +302,11 @@ pub fn config(text: &str) -> Result<(String, String), String> {
     Ok((lenient::unquoted(&key).to_owned(), value.to_owned()))
 }
 
-/// Reads `KEY=VALUE` exactly as typed.
+/// Parses `KEY=VALUE` without trimming either part.
 pub fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("KEY=VALUE is wanted".to_owned()),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }
 
@@ -329,7 +332,7 @@ mod tests {
             assert_eq!(brokers(typed).unwrap(), clean, "{typed:?}");
         }
         assert_eq!(brokers("sasl_ssl://b").unwrap().0, [("b:9092".to_owned(), Some(Protocol::SaslSsl))]);
-        assert!(brokers("a:1,https://b:2").unwrap_err().starts_with("https://b:2: https:// asks for TLS"));
+        assert!(brokers("a:1,https://b:2").unwrap_err().starts_with("https://b:2: https:// implies TLS"));
         assert!(brokers("a:1,b:x").unwrap_err().starts_with("b:x: the port"));
         assert!(brokers(" ").is_err());
     }

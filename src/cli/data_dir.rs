@@ -9,22 +9,24 @@ use crate::config::Flag;
 use crate::log::disk::Disk;
 use crate::log::disk::mmap::{MmapDisk, MmapOptions};
 
-/// Opens the data directory that the command line names, or else the configuration. Never creates one.
+/// Opens the data directory given on the command line, or else the configured one. Never creates the directory.
 ///
 /// # Errors
-/// The command's exit code; the reason is on stderr already.
+/// Returns the command's exit code, after printing the reason to stderr.
 pub fn open(config: Option<&Path>, data_dir: Option<&str>) -> Result<Arc<dyn Disk>, Exit> {
     let flag = |value: &str| Flag { name: "--data-dir", key: "broker.data_dir", value: value.to_owned() };
     let config = load(config, environment(), data_dir.map(flag).into_iter().collect()).map_err(|error| {
         eprintln!("{error}");
         Exit::Usage
     })?;
+
     let directory = config.broker.data_dir;
     if !directory.join("topics").is_dir() {
         // `MmapDisk::open` would create the directory.
-        eprintln!("ottla: {} is no data directory: it has no topics/", directory.display());
+        eprintln!("ottla: {} is not a data directory: it has no topics/", directory.display());
         return Err(Exit::Failed);
     }
+
     let disk = MmapDisk::open(directory.clone(), MmapOptions::default()).map_err(|error| {
         eprintln!("ottla: open {}: {error}", directory.display());
         Exit::Failed

@@ -1,7 +1,6 @@
-//! Reads a stream of text as UTF-8, and knows the line that it has come to.
+//! Decodes a text stream to UTF-8 and tracks the current line and column.
 //!
-//! A byte-order mark names the encoding, or else the user does, or else it is UTF-8. Nothing is guessed or replaced:
-//! the text before a byte that is not valid is handed out, and then comes an error.
+//! The encoding is taken from a byte-order mark, or else from the user, and defaults to UTF-8. The reader never guesses an encoding or substitutes characters: it returns the text up to an invalid byte, and then an error.
 
 use std::io::{self, Read};
 
@@ -9,7 +8,7 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// How files begin that users take for text, and what to do with them.
+/// The magic bytes of files that users mistake for text, each with advice on converting the file.
 const NO_TEXT: [(&[u8], &str); 6] = [
     (b"PK\x03\x04", "this is a zip file, perhaps a workbook (.xlsx, .ods): unpack it, or save it as CSV"),
     (b"\xd0\xcf\x11\xe0", "this is a workbook (.xls): save it as CSV"),
@@ -20,19 +19,19 @@ const NO_TEXT: [(&[u8], &str); 6] = [
 ];
 const MAGIC_BYTES: usize = 4;
 
-/// Errors begin with their line.
+/// A reader that decodes its input to UTF-8. Its error messages start with the line number.
 pub(super) struct Decoded<R> {
     input: R,
     named: &'static Encoding,
-    /// What the user can do about bytes that are not valid.
+    /// The advice to append to errors about invalid bytes.
     advice: &'static str,
-    /// `None` until the first bytes are there.
+    /// `None` until the first bytes have been read.
     decoder: Option<Decoder>,
     is_ascii_so_far: bool,
     raw: Vec<u8>,
     text: Vec<u8>,
     taken: usize,
-    /// What follows `text`, if no more text does: the end, or a problem.
+    /// Set once no more text follows `text`: `Ok` at the end of the input, or `Err` with the error message.
     end: Option<Result<(), String>>,
     line: u64,
     column: u64,
@@ -57,17 +56,17 @@ impl<R: Read> Decoded<R> {
         }
     }
 
-    /// The line of the next byte, from 1. LF, CR LF and CR each end one.
+    /// Returns the 1-based line number of the next byte. LF, CR LF and CR each end a line.
     pub(super) fn line(&self) -> u64 {
         self.line
     }
 
-    /// How many characters of that line have been consumed.
+    /// Returns the number of characters consumed on the current line.
     pub(super) fn column(&self) -> u64 {
         self.column
     }
 
-    /// Returns text that has not been consumed; none at the end.
+    /// Returns the buffered text that has not been consumed. The result is empty at the end of the input.
     pub(super) fn fill(&mut self) -> Result<&[u8], String> {
         while self.taken == self.text.len() {
             match &self.end {
@@ -83,12 +82,12 @@ impl<R: Read> Decoded<R> {
         Ok(&self.text[self.taken..])
     }
 
-    /// Returns the next byte, and leaves it.
+    /// Returns the next byte without consuming it.
     pub(super) fn peek(&mut self) -> Result<Option<u8>, String> {
         Ok(self.fill()?.first().copied())
     }
 
-    /// Passes over bytes that [`Decoded::fill`] has returned.
+    /// Consumes bytes that [`Decoded::fill`] has returned.
     pub(super) fn consume(&mut self, bytes: usize) {
         for byte in &self.text[self.taken..self.taken + bytes] {
             match byte {
@@ -102,7 +101,7 @@ impl<R: Read> Decoded<R> {
         self.taken += bytes;
     }
 
-    /// Appends the next line with its end. Returns false if there is none, and an error if `out` would outgrow `max`.
+    /// Appends the next line and its line ending to `out`. Returns false at the end of the input, and an error if `out` would exceed `max` bytes.
     pub(super) fn read_line(&mut self, out: &mut Vec<u8>, max: usize) -> Result<bool, String> {
         let (before, line) = (out.len(), self.line);
         loop {
@@ -110,11 +109,11 @@ impl<R: Read> Decoded<R> {
             let end = text.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             let length = end.map_or(text.len(), |end| end + 1);
             if out.len() + length > max {
-                return Err(format!("line {line}: more than {max} bytes belong together"));
+                return Err(format!("line {line}: the record is longer than {max} bytes"));
             }
             out.extend_from_slice(&text[..length]);
             self.consume(length);
-            // If a problem follows a CR, it belongs to the next line.
+            // A decoding error right after a CR belongs to the next line, so it is ignored here.
             if end.is_some() && self.is_after_cr && self.peek() == Ok(Some(b'\n')) {
                 out.push(b'\n');
                 self.consume(1);
@@ -135,16 +134,18 @@ impl<R: Read> Decoded<R> {
         {
             return Err((*what).to_owned());
         }
+
         let marked = || Encoding::for_bom(raw).map_or(self.named, |(encoding, _)| encoding);
         let decoder = self.decoder.get_or_insert_with(|| marked().new_decoder_with_bom_removal());
         let encoding = decoder.encoding();
-        // Such an encoding takes almost any bytes, and would make two wrong letters of each one of UTF-8.
+        // A single-byte encoding accepts almost any input, and would silently turn each multi-byte UTF-8 character into several wrong ones.
         if encoding.is_single_byte() && self.is_ascii_so_far && !raw.is_ascii() {
             self.is_ascii_so_far = false;
             if is_utf_8(raw) {
                 return Err(format!("the text is UTF-8, not {}: leave out --encoding", encoding.name()));
             }
         }
+
         self.text.resize(decoder.max_utf8_buffer_length_without_replacement(length).expect("a chunk is small"), 0);
         let (result, read, written) = decoder.decode_to_utf8_without_replacement(raw, &mut self.text, length == 0);
         self.text.truncate(written);
@@ -157,11 +158,12 @@ impl<R: Read> Decoded<R> {
             let what = first.map_or_else(|| "a character".to_owned(), |byte| format!("byte 0x{byte:02X}"));
             return Err(format!("{what} is not valid in {}: {}", encoding.name(), self.advice));
         }
+
         self.end = (length == 0).then_some(Ok(()));
         Ok(())
     }
 
-    /// Reads what is there; at the beginning enough to see a mark, unless a line ends before that.
+    /// Reads the available bytes. The first call reads enough to detect a byte-order mark, unless a line ends first.
     fn read_raw(&mut self) -> io::Result<usize> {
         let mut length = 0;
         loop {
@@ -178,7 +180,7 @@ impl<R: Read> Decoded<R> {
     }
 }
 
-/// Whether a chunk is UTF-8 with more than ASCII in it. It may end inside a character.
+/// Returns whether a chunk is valid UTF-8 with at least one non-ASCII character. The chunk may end in the middle of a character.
 fn is_utf_8(raw: &[u8]) -> bool {
     match std::str::from_utf8(raw) {
         Ok(text) => !text.is_ascii(),
@@ -186,21 +188,21 @@ fn is_utf_8(raw: &[u8]) -> bool {
     }
 }
 
-/// Finds a character that the decoder takes, but that only comes of a wrong encoding.
+/// Finds the first character that decodes without error but indicates a wrong encoding.
 fn first_stray(text: &[u8], encoding: &'static Encoding) -> Option<(usize, String)> {
     if text.contains(&0) {
         let at = text.iter().position(|byte| *byte == 0)?;
-        return Some((at, "a byte is 0, as in UTF-16 without a byte-order mark".to_owned()));
+        return Some((at, "found a zero byte, as in UTF-16 without a byte-order mark".to_owned()));
     }
     if !encoding.is_single_byte() {
         return None;
     }
-    // The decoders make control characters of the bytes for which a code page has no letter.
+    // The decoders map bytes that a code page leaves undefined to C1 control characters.
     let at = text.windows(2).position(|pair| matches!(pair, [0xc2, 0x80..=0x9f]))?;
     Some((at, format!("byte 0x{:02X} is not valid in {}", text[at + 1], encoding.name())))
 }
 
-/// A line without its end.
+/// Strips the line ending from a line.
 pub(super) fn without_end(line: &[u8]) -> &[u8] {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     line.strip_suffix(b"\r").unwrap_or(line)

@@ -1,11 +1,11 @@
-//! Escapes that people type for characters that a shell does not pass on by itself: `\t`, `\n`, `\x1f`.
+//! Parses backslash escapes such as `\t`, `\n` and `\x1f`, for characters that are hard to type in a shell.
 
 use std::str::Chars;
 
-/// Reads what follows a backslash.
+/// Parses the escape sequence after a backslash.
 ///
 /// # Errors
-/// What is wrong, if there is no such escape.
+/// Fails if the escape sequence is invalid.
 pub fn escape(rest: &mut Chars<'_>) -> Result<u8, String> {
     match rest.next() {
         Some('n') => Ok(b'\n'),
@@ -17,14 +17,14 @@ pub fn escape(rest: &mut Chars<'_>) -> Result<u8, String> {
             let digits: String = rest.by_ref().take(2).collect();
             let is_hex = digits.len() == 2 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
             let byte = u8::from_str_radix(&digits, 16).ok().filter(|_| is_hex);
-            byte.ok_or_else(|| format!("\\x{digits}: two hexadecimal digits are wanted"))
+            byte.ok_or_else(|| format!("\\x{digits}: expected two hexadecimal digits"))
         }
-        Some(other) => Err(format!("\\{other} stands for nothing: there are \\n \\r \\t \\0 \\\\ \\xHH")),
+        Some(other) => Err(format!("unknown escape \\{other}: expected one of \\n \\r \\t \\0 \\\\ \\xHH")),
         None => Err("a lone backslash at the end".to_owned()),
     }
 }
 
-/// Returns the bytes that a text with escapes stands for. A backslash that begins no escape is kept: `\|` stays `\|`.
+/// Replaces the escape sequences in `text` with their bytes. A backslash that does not start a valid escape is kept: `\|` stays `\|`.
 #[must_use]
 pub fn unescape(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());

@@ -2,20 +2,20 @@
 
 use std::process::ExitCode;
 
-/// How a command ended, as its exit code.
+/// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// 0: the command did what it was asked to do.
+    /// 0: the command succeeded.
     Done = 0,
     /// 1: the command failed.
     Failed = 1,
-    /// 2: the arguments or the configuration are wrong.
+    /// 2: the arguments or the configuration are invalid.
     Usage = 2,
-    /// 3: no broker could be reached, or none answered in time.
+    /// 3: no broker was reachable, or none responded in time.
     Unreachable = 3,
-    /// 4: there is no such topic, partition, group, transactional id, user, ACL or quota.
+    /// 4: the topic, partition, group, transactional id, user, ACL or quota does not exist.
     NotFound = 4,
-    /// 70: the broker hit a bug or hung, and ended its own process (`EX_SOFTWARE`). Start it again.
+    /// 70: the broker hit a bug or hung, and terminated itself (`EX_SOFTWARE`). Restart the broker.
     Broken = 70,
     /// 74: a write or sync failed, or the data directory is gone (`EX_IOERR`). Check the disk before the next start.
     DeviceFailed = 74,

@@ -1,10 +1,10 @@
-//! Input that is a regular file: its length is known, and it can be checked in full before it is used.
+//! Input from a regular file, which has a known length and can be validated in full before it is used.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};
 use std::os::fd::AsFd;
 
-/// A file, from the position that it had when the command got it.
+/// A regular file, starting at the position it had when the command received it.
 #[derive(Debug)]
 pub(super) struct InputFile {
     file: File,
@@ -13,7 +13,7 @@ pub(super) struct InputFile {
 }
 
 impl InputFile {
-    /// Returns `None` for a pipe, a terminal and the like.
+    /// Returns `None` if the input is not a regular file, for example a pipe or a terminal.
     pub(super) fn of(mut file: &File) -> io::Result<Option<Self>> {
         let metadata = file.metadata()?;
         if !metadata.is_file() {
@@ -27,7 +27,7 @@ impl InputFile {
         self.bytes
     }
 
-    /// Returns the file at its beginning. All that this returns share one position.
+    /// Returns a handle positioned at the start of the input. All returned handles share one file position.
     pub(super) fn rewound(&self) -> io::Result<File> {
         let mut file = self.file.try_clone()?;
         file.seek(SeekFrom::Start(self.start))?;
@@ -35,7 +35,7 @@ impl InputFile {
     }
 }
 
-/// Standard input, without a buffer.
+/// Returns an unbuffered handle to standard input.
 pub(super) fn stdin() -> io::Result<File> {
     Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
 }

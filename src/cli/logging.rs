@@ -1,4 +1,4 @@
-//! Sets up the logs on stderr, as text or JSON. Stdout is for a command's result.
+//! Sets up logging to stderr, as text or JSON. Stdout is reserved for a command's result.
 
 use std::io::{self, IsTerminal};
 
@@ -6,15 +6,14 @@ use tracing_subscriber::EnvFilter;
 
 use crate::config::{Log, LogFormat};
 
-/// The default filter for openraft: only errors. Below, it logs each step, and each message to an absent broker.
+/// The default log filter for openraft, which allows only errors. At more verbose levels, openraft logs every step and every message to an unreachable broker.
 ///
-/// Two targets are off: they log an error whenever a Raft core stops, so at each stop of a broker and for each deleted
-/// topic. Ottla itself logs, once each, a broker that is away and a core that stops for another reason.
+/// Two targets are disabled because they log an error whenever a Raft core stops, which happens on every broker shutdown and topic deletion. Ottla logs its own message, once, for an unreachable broker and for a core that stops for any other reason.
 const QUIET: &str = "openraft=error,openraft::raft=off,openraft::core::heartbeat=off";
 
-/// Sets up the process's logs. Call once, before anything is logged; a second call changes nothing.
+/// Initializes logging for the process. Call this before anything is logged. Later calls have no effect.
 pub fn init(log: &Log) {
-    // An operator who names openraft in the level wants its logs.
+    // If `log.level` mentions openraft, the operator wants openraft's logs.
     let quiet = if log.level.contains("openraft") { "openraft=error" } else { QUIET };
     let filter = EnvFilter::new(format!("{quiet},{}", log.level));
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
@@ -22,6 +21,6 @@ pub fn init(log: &Log) {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).try_init(),
         LogFormat::Json => lines.json().flatten_event(true).try_init(),
     };
-    // The only error is that logs are set up already.
+    // `try_init` fails only if logging is already initialized.
     drop(set);
 }

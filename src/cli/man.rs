@@ -1,4 +1,4 @@
-//! `ottla man --dir DIR`: a man page for each command, made from its help.
+//! `ottla man --dir DIR`: generates a man page for each command from its help text.
 
 use std::path::PathBuf;
 use std::{fs, io};
@@ -13,17 +13,17 @@ use super::exit::Exit;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  ottla man --dir ~/.local/share/man/man1\n  man ottla-topic-create")]
 pub struct Args {
-    /// Where the pages go. It is made if it is missing; pages of the same names are replaced.
+    /// The output directory, created if it is missing. Existing pages with the same names are overwritten.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
 }
 
-/// Writes the pages of `command` and of all commands below it.
+/// Writes the man pages of `command` and all its subcommands.
 pub fn run(args: &Args, command: Command) -> Exit {
     let mut command = command.disable_help_subcommand(true);
     command.build();
     let written = fs::create_dir_all(&args.dir)
-        .map_err(|error| format!("cannot make the directory {}: {error}", args.dir.display()))
+        .map_err(|error| format!("cannot create the directory {}: {error}", args.dir.display()))
         .and_then(|()| write_pages(args, &command, None));
     match written {
         Ok(pages) => {
@@ -37,7 +37,7 @@ pub fn run(args: &Args, command: Command) -> Exit {
     }
 }
 
-/// Returns how many pages were written.
+/// Writes the pages of `command` and its visible subcommands, and returns the number of pages.
 fn write_pages(args: &Args, command: &Command, parent: Option<&str>) -> Result<usize, String> {
     let name = command.get_display_name().unwrap_or(command.get_name());
     let file = args.dir.join(format!("{name}.1"));
@@ -49,9 +49,9 @@ fn write_pages(args: &Args, command: &Command, parent: Option<&str>) -> Result<u
 }
 
 fn page(command: &Command, parent: Option<&str>) -> io::Result<Vec<u8>> {
-    // The library would run the lines of examples together, so it does not get them.
+    // clap_mangen would join the lines of the examples, so the `after_help` text is rendered separately below.
     let man = Man::new(command.clone().after_help(None::<&str>).after_long_help(None::<&str>));
-    // No date, so that two builds give the same pages. Without the quotes the next field would take its place.
+    // Leave the date empty so that builds are reproducible. Without the quotes, the next field would be read as the date.
     let man = man.date("\"\"").source(concat!("ottla ", env!("CARGO_PKG_VERSION"))).manual("Ottla Manual");
     let mut page = Vec::new();
     man.render(&mut page)?;
@@ -68,7 +68,7 @@ fn page(command: &Command, parent: Option<&str>) -> io::Result<Vec<u8>> {
     Ok(page)
 }
 
-/// Makes sections of what follows the options in `--help`. Indented lines are commands or tables, and stay as they are.
+/// Converts the text after the options in `--help` into man page sections. Indented lines are commands or tables, and are kept verbatim.
 fn add_sections(roff: &mut Roff, help: &str) {
     let mut section = String::new();
     for paragraph in help.split("\n\n") {
@@ -82,6 +82,7 @@ fn add_sections(roff: &mut Roff, help: &str) {
             false => roff.control("SH", [heading.as_str()]),
         };
         section = heading;
+
         let lines: Vec<&str> = body.lines().filter(|line| !line.is_empty()).collect();
         for run in lines.chunk_by(|one, next| one.starts_with(' ') == next.starts_with(' ')) {
             if run[0].starts_with(' ') {
@@ -94,7 +95,7 @@ fn add_sections(roff: &mut Roff, help: &str) {
     }
 }
 
-/// A title in capitals, but for a flag in brackets.
+/// Converts a title to upper case, except for a flag in parentheses.
 fn heading(title: &str) -> String {
     let (words, flag) = title.split_at(title.find('(').unwrap_or(title.len()));
     words.to_uppercase() + &flag.replace('-', "\\-")

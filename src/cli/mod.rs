@@ -81,7 +81,7 @@ enum Command {
     Man(man::Args),
 }
 
-/// Lets all arguments of the command accept values as users type them.
+/// Enables lenient value parsing for all arguments of the command and its subcommands.
 fn as_typed(command: clap::Command) -> clap::Command {
     let command = command.mut_args(|argument| match argument.get_action().takes_values() {
         true => value::as_typed(argument),
@@ -90,7 +90,7 @@ fn as_typed(command: clap::Command) -> clap::Command {
     command.mut_subcommands(as_typed)
 }
 
-/// clap quotes what it refuses as it is, and a script may pass on a name that a client has chosen.
+/// Escapes control characters in a clap error. clap echoes rejected values verbatim, and a script may pass in a name chosen by a client.
 fn with_escaped_values(mut error: clap::Error) -> clap::Error {
     use clap::error::{ContextKind, ContextValue};
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
@@ -101,14 +101,14 @@ fn with_escaped_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Runs the command that the arguments name. The first argument is the program's own name.
+/// Parses the arguments and runs the selected command. The first argument is the program name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let parsed = as_typed(Cli::command()).try_get_matches_from(&arguments);
     let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
-            // To clap, help and version are errors on stdout. A closed pipe is no reason to fail.
+            // clap reports --help and --version as errors that print to stdout. A closed pipe is not a failure.
             let error = with_escaped_values(error);
             let _ = error.print();
             if !error.use_stderr() {
@@ -120,6 +120,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             return Exit::Usage.into();
         }
     };
+
     let exit = match cli.command {
         Command::Serve(args) => serve::run(&args),
         Command::Dev(args) => dev::run(&args),

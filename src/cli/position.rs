@@ -8,23 +8,23 @@ use super::client::{Client, ClientError, OffsetSpec};
 use crate::config::lenient;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
-/// The times from 2001 to 2286 in seconds. As milliseconds they are older than any record, so the user meant seconds.
+/// Unix timestamps in seconds for the years 2001 to 2286. Read as milliseconds they would predate any record, so the user must have meant seconds.
 const SECONDS_OF_NOW: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// The first record that is still there.
+    /// The log start offset.
     Start,
     /// The offset after the last record.
     End,
-    /// This offset.
+    /// An absolute offset.
     Offset(i64),
-    /// This many offsets after the start.
+    /// A number of offsets after the log start offset.
     AfterStart(i64),
-    /// This many offsets before the end.
+    /// A number of offsets before the end of the partition.
     BeforeEnd(i64),
-    /// The first record of this time or later, in milliseconds since the epoch; the end if there is none.
+    /// The first record at or after a timestamp in milliseconds since the epoch, or the end of the partition if there is no such record.
     Time(i64),
 }
 
@@ -34,7 +34,7 @@ impl FromStr for Position {
     fn from_str(text: &str) -> Result<Self, String> {
         let number = |digits: &str| match digits.parse::<i64>() {
             Ok(number) if number >= 0 && digits.starts_with(|c: char| c.is_ascii_digit()) => Ok(number),
-            _ => Err(format!("{text:?} is none of start, end, OFFSET, +N, -N, @MILLISECONDS")),
+            _ => Err(format!("{text:?} is not one of start, end, OFFSET, +N, -N, @MILLISECONDS")),
         };
         let text = lenient::normalize_dashes(text).to_lowercase();
         match &*text {
@@ -45,7 +45,7 @@ impl FromStr for Position {
                 Some(("-", rest)) => Ok(Self::BeforeEnd(number(rest)?)),
                 Some(("@", rest)) => match number(rest)? {
                     seconds if SECONDS_OF_NOW.contains(&seconds) => {
-                        Err(format!("@{seconds} is in early 1970: milliseconds are wanted, like @{seconds}000"))
+                        Err(format!("@{seconds} is in early 1970: expected milliseconds, like @{seconds}000"))
                     }
                     time => Ok(Self::Time(time)),
                 },
@@ -56,10 +56,10 @@ impl FromStr for Position {
 }
 
 impl Position {
-    /// Returns the present offset of this position in each of the partitions.
+    /// Resolves this position to an offset in each of the given partitions.
     ///
     /// # Errors
-    /// If a leader does not answer or refuses.
+    /// Fails if a leader does not respond or returns an error.
     pub async fn resolve(
         self,
         client: &mut Client,
@@ -69,12 +69,14 @@ impl Position {
         if let Self::Offset(offset) = self {
             return Ok(partitions.iter().map(|partition| (*partition, offset)).collect());
         }
+
         let start = client.list_offsets(topic, partitions, OffsetSpec::Start).await?;
         let end = client.list_offsets(topic, partitions, OffsetSpec::End).await?;
         let at_time = match self {
             Self::Time(time) => client.list_offsets(topic, partitions, OffsetSpec::Time(time)).await?,
             _ => BTreeMap::new(),
         };
+
         let offset = |partition: &i32| {
             let (start, end) = (start[partition].offset, end[partition].offset);
             let offset = match self {

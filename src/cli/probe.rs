@@ -1,4 +1,4 @@
-//! `ottla probe`: the health check of an image that has no shell and no HTTP client.
+//! `ottla probe`: a health check for container images that have no shell or HTTP client.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use crate::net::{Connection, Network, TokioNetwork};
 use crate::security::{http, tls};
 
 const PATIENCE: Duration = Duration::from_secs(4);
-/// `/readyz` answers with one sentence.
+/// The response size limit. `/readyz` responds with a single sentence.
 const ANSWER_BYTES_MAX: usize = 4096;
 
-/// Ask the broker on this machine whether it is ready.
+/// Check whether the local broker is ready.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "It finds the admin port as `ottla serve` does, in the file and the environment, and asks /readyz \
-there. Exits with 0 if the broker is ready, 1 if it is not, and 3 if it does not answer.\n\n\
+    after_help = "Reads the admin address from the configuration file and the environment, as `ottla serve` does, and \
+                  requests /readyz. Exits with 0 if the broker is ready, 1 if it is not, and 3 if it does not respond.\n\n\
 Example:\n  ottla probe --config /etc/ottla/ottla.toml"
 )]
 pub struct Args {
@@ -44,18 +44,20 @@ fn probe(args: &Args) -> Result<(), (Exit, String)> {
     let config =
         load(args.config.as_deref(), environment(), Vec::new()).map_err(|error| (Exit::Usage, error.to_string()))?;
     let Some(mut address) = config.admin.listen.filter(|listen| listen.port != 0) else {
-        return Err((Exit::Usage, "ottla: admin.listen names no port to ask: give it one, like 127.0.0.1:9644".into()));
+        return Err((Exit::Usage, "ottla: admin.listen has no fixed port: set one, like 127.0.0.1:9644".into()));
     };
     if address.is_unspecified() {
         address = HostPort::new(if address.host.contains(':') { "::1" } else { "127.0.0.1" }, address.port);
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| (Exit::Failed, format!("ottla: start the runtime: {error}")))?;
     let asked = Box::pin(ask(&address, config.admin.tls));
     let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
-    // Does not wait for a name lookup that hangs.
+    // Do not wait for a hung DNS lookup.
     runtime.shutdown_background();
-    let silent = |_| Err((Exit::Unreachable, format!("no answer in {} seconds", PATIENCE.as_secs())));
+
+    let silent = |_| Err((Exit::Unreachable, format!("no response in {} seconds", PATIENCE.as_secs())));
     answer.unwrap_or_else(silent).map_err(|(exit, why)| (exit, format!("ottla: not ready at {address}: {why}")))
 }
 
@@ -67,7 +69,7 @@ async fn ask(address: &HostPort, has_tls: bool) -> Result<(), (Exit, String)> {
 
 async fn exchange(mut connection: Connection, address: &HostPort, has_tls: bool) -> Result<(), http::Failure> {
     if has_tls {
-        // A broker's certificate seldom names the loopback address.
+        // Skip verification: a broker's certificate rarely includes the loopback address.
         connection = tls::connect(tls::unverified_config()?, tls::server_name(&address.host)?, connection).await?;
     }
     let request = Request::get("/readyz").header(header::HOST, address.to_string()).header(header::CONNECTION, "close");

@@ -1,4 +1,4 @@
-//! Shows how far long work has come and how long the rest takes: on standard error, and only if that is a terminal.
+//! Progress bars for long-running commands. They are drawn on stderr, and only if stderr is a terminal.
 
 use std::io::Read;
 
@@ -8,22 +8,22 @@ const BYTES: &str = "{prefix} [{wide_bar}] {binary_bytes} of {binary_total_bytes
 const BYTES_SO_FAR: &str = "{prefix} {binary_bytes}, {binary_bytes_per_sec}";
 const COUNT: &str = "{prefix} [{wide_bar}] {human_pos} of {human_len}, {eta} left";
 
-/// One line, which appears with the first step and is erased when the last clone is dropped.
+/// A one-line progress bar. It appears on the first update and is erased when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Progress(ProgressBar);
 
 impl Progress {
-    /// For work on so many bytes. Without a total, as for a pipe, there is no time left to show.
+    /// Creates a progress bar that counts bytes. If the total is unknown, as for a pipe, the bar shows no remaining time.
     pub(super) fn bytes(what: &str, total: Option<u64>) -> Self {
         Self::new(what, total, if total.is_some() { BYTES } else { BYTES_SO_FAR })
     }
 
-    /// For so many steps.
+    /// Creates a progress bar that counts steps.
     pub(super) fn count(what: &str, total: u64) -> Self {
         Self::new(what, Some(total), COUNT)
     }
 
-    /// Shows nothing: for a command whose input or output has the terminal.
+    /// Creates an invisible progress bar, for a command that uses the terminal for input or output.
     pub(super) fn hidden() -> Self {
         Self(ProgressBar::hidden())
     }
@@ -43,17 +43,17 @@ impl Progress {
         self.0.inc_length(steps);
     }
 
-    /// Returns a reader that advances by each byte that it reads.
+    /// Wraps a reader so that the bytes read advance the progress bar.
     pub(super) fn reading<R: Read>(&self, reader: R) -> impl Read + use<R> {
         self.0.wrap_read(reader)
     }
 
-    /// Prints a message to standard error, terminal or not, without tearing the line.
+    /// Prints a message to stderr without garbling the progress bar. The message is printed even if stderr is not a terminal.
     pub(super) fn note(&self, message: &str) {
         self.0.suspend(|| eprintln!("ottla: {message}"));
     }
 
-    /// Erases the line now, though a thread still holds a clone.
+    /// Erases the progress bar now, even if another thread still holds a clone.
     pub(super) fn erase(&self) {
         self.0.finish_and_clear();
     }

@@ -1,4 +1,4 @@
-//! `ottla quota ...`: how much clients may ask of each broker.
+//! `ottla quota ...`: manages client quotas.
 
 use clap::{ArgGroup, Subcommand};
 use serde_json::{Value, json};
@@ -13,12 +13,12 @@ use crate::protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpD
 use crate::protocol::messages::describe_client_quotas::{EntityData, EntryData};
 use crate::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
-/// The largest rate of bytes: beyond it, the protocol's floating-point numbers are not exact.
+/// The maximum byte rate. The protocol's floating-point values cannot represent larger integers exactly.
 const BYTES_MAX: u64 = 1 << 53;
 
-/// Limit what users, client ids and addresses may ask of each broker.
+/// Manage quotas for users, client ids and IP addresses.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such quota.")]
+#[command(after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, 4 no such quota.")]
 pub struct Args {
     #[command(subcommand)]
     command: Command,
@@ -26,7 +26,9 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Set quotas; those that are not named stay. Each counts on each broker by itself.
+    /// Set quotas.
+    ///
+    /// Quotas that are not given keep their values. Each broker enforces a quota independently.
     #[command(after_help = "Examples:\n  ottla quota set --principal ann --producer-byte-rate 10_000_000\n  \
 ottla quota set --default-user --consumer-byte-rate 50_000_000 --request-percentage 50\n  \
 ottla quota set --default-ip --connection-creation-rate 100")]
@@ -35,30 +37,30 @@ ottla quota set --default-ip --connection-creation-rate 100")]
         clients: Clients,
         #[command(flatten)]
         rates: Rates,
-        /// Only say whether it would work.
+        /// Validate the change without applying it.
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         connect: Connect,
     },
-    /// Delete the quotas that are set for exactly these clients.
+    /// Delete the quotas of exactly this entity.
     #[command(after_help = "Examples:\n  ottla quota delete --principal ann\n  \
 ottla quota delete --default-user --only request_percentage")]
     Delete {
         #[command(flatten)]
         clients: Clients,
-        /// Only this quota, by the name that `ottla quota list` shows; may be repeated.
+        /// Delete only this quota, named as in `ottla quota list`. May be repeated.
         #[arg(long, value_name = "QUOTA", value_parser = quota)]
         only: Vec<Quota>,
         #[command(flatten)]
         connect: Connect,
     },
-    /// List quotas: all, or those that name these clients.
+    /// List quotas, optionally filtered by entity.
     #[command(after_help = "Examples:\n  ottla quota list\n  ottla quota list --principal ann --format json")]
     List {
         #[command(flatten)]
         clients: Clients,
-        /// How the result is printed.
+        /// The output format.
         #[arg(long, value_enum, default_value_t)]
         format: Format,
         #[command(flatten)]
@@ -70,22 +72,22 @@ ottla quota delete --default-user --only request_percentage")]
 #[command(group(ArgGroup::new("address").args(["ip", "default_ip"])
     .conflicts_with_all(["principal", "default_user", "client_id", "default_client_id"])))]
 struct Clients {
-    /// The user whose quotas they are. --user is the one who signs in.
+    /// The user that the quotas apply to. To choose the user to authenticate as, use --user.
     #[arg(long, value_name = "USER", value_parser = value::user, conflicts_with = "default_user")]
     principal: Option<String>,
-    /// Each user without a quota of their own.
+    /// The default for users without a quota of their own.
     #[arg(long)]
     default_user: bool,
-    /// The clients with this client id; with a user, those of that user.
+    /// The client id that the quotas apply to. With a user, only that user's clients are affected.
     #[arg(long, value_name = "ID", value_parser = value::group, conflicts_with = "default_client_id")]
     client_id: Option<String>,
-    /// Each client id without a quota of its own.
+    /// The default for client ids without a quota of their own.
     #[arg(long)]
     default_client_id: bool,
-    /// The clients at this address.
+    /// The IP address that the quotas apply to.
     #[arg(long, value_name = "ADDRESS", value_parser = value::ip)]
     ip: Option<std::net::IpAddr>,
-    /// Each address without a quota of its own.
+    /// The default for IP addresses without a quota of their own.
     #[arg(long)]
     default_ip: bool,
 }
@@ -104,7 +106,7 @@ impl Clients {
     }
 
     fn entity(&self) -> Result<Vec<EntityData>, Failure> {
-        let missing = "name the clients: --principal, --client-id or --ip, or one of the --default flags";
+        let missing = "specify an entity: --principal, --client-id or --ip, or one of the --default flags";
         Some(self.parts()).filter(|parts| !parts.is_empty()).ok_or_else(|| Failure::Usage(missing.to_owned()))
     }
 }
@@ -112,19 +114,19 @@ impl Clients {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 struct Rates {
-    /// Bytes that may be written each second.
+    /// The maximum bytes produced per second.
     #[arg(long, value_name = "BYTES", value_parser = value::number(1, BYTES_MAX))]
     producer_byte_rate: Option<u64>,
-    /// Bytes that may be read each second.
+    /// The maximum bytes fetched per second.
     #[arg(long, value_name = "BYTES", value_parser = value::number(1, BYTES_MAX))]
     consumer_byte_rate: Option<u64>,
-    /// Time that requests may take; 100 is one core.
+    /// The maximum request processing time, as a percentage of one core.
     #[arg(long, value_name = "PERCENT", value_parser = rate)]
     request_percentage: Option<f64>,
-    /// Partitions that may be created or deleted each second.
+    /// The maximum number of partitions created or deleted per second.
     #[arg(long, value_name = "PARTITIONS", value_parser = rate)]
     controller_mutation_rate: Option<f64>,
-    /// Connections that an address may open each second.
+    /// The maximum number of new connections per second from one IP address.
     #[arg(long, value_name = "CONNECTIONS", value_parser = value::number(1, i32::MAX))]
     connection_creation_rate: Option<i32>,
 }
@@ -147,7 +149,7 @@ impl Rates {
 
 pub(super) fn rate(text: &str) -> Result<f64, String> {
     let rate = lenient::unquoted(text).parse().ok().and_then(Rate::new);
-    rate.map(Rate::get).ok_or_else(|| "a number above 0 is wanted, without a unit".to_owned())
+    rate.map(Rate::get).ok_or_else(|| "expected a number above 0, without a unit".to_owned())
 }
 
 pub(super) fn quota(text: &str) -> Result<Quota, String> {
@@ -175,7 +177,7 @@ async fn delete(entity: Vec<EntityData>, only: &[Quota], connect: &Connect) -> R
     let named = set.filter(|set| only.is_empty() || only.iter().any(|quota| set.key == quota.name()));
     let ops: Vec<OpData> = named.map(|set| OpData { key: set.key, value: 0.0, remove: true }).collect();
     if ops.is_empty() {
-        return Err(Failure::NotFound("no such quota is set for exactly these clients".to_owned()));
+        return Err(Failure::NotFound("no such quota is set for exactly this entity".to_owned()));
     }
     Ok(alter(&mut client, AlterClientQuotasEntry { entity, ops }, false, "deleting quotas").await?)
 }
@@ -191,6 +193,7 @@ async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result
         };
         return print_json(&json!({ "quotas": found.iter().map(entry).collect::<Vec<_>>() }));
     }
+
     let mut rows = Vec::new();
     for entry in &found {
         let cell = |kind: EntityType| match entry.entity.iter().find(|part| part.entity_type == kind.name()) {
@@ -211,7 +214,7 @@ async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result
     print_table(["USER", "CLIENT-ID", "IP", "QUOTA", "RATE"], &rows)
 }
 
-/// Returns the quotas whose entities have all these parts.
+/// Returns the quotas whose entity contains all of `parts`.
 pub(super) async fn describe(client: &mut Client, parts: &[EntityData]) -> Result<Vec<EntryData>, ClientError> {
     let response = client.ask(&DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
     ClientError::check("listing quotas", response.error_code, response.error_message.as_deref())?;

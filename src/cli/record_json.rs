@@ -1,7 +1,6 @@
-//! A record as a JSON object: `consume --format json` and `topic export` print it, `produce --json` and `topic import`
-//! read it.
+//! The JSON representation of a record. `consume --format json` and `topic export` write it, and `produce --json` and `topic import` read it.
 //!
-//! Bytes that are UTF-8 stand in `key` and `value`; others, in base64, in `key_base64` and `value_base64`.
+//! Keys and values that are valid UTF-8 go in `key` and `value`. Other bytes are base64-encoded in `key_base64` and `value_base64`.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -14,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::protocol::record::{Header, Record};
 
-/// Where a record was read.
+/// The topic, partition and leader epoch of a fetched record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place<'a> {
     pub(super) topic: &'a str,
@@ -22,7 +21,7 @@ pub(super) struct Place<'a> {
     pub(super) leader_epoch: i32,
 }
 
-/// Prints a record and a line feed.
+/// Prints a record as one line of JSON.
 pub(super) fn print(out: &mut impl Write, place: Place<'_>, record: &Record) -> io::Result<()> {
     let mut json = serde_json::Serializer::new(&mut *out);
     let mut object = json.serialize_map(None)?;
@@ -43,7 +42,7 @@ struct PrintedHeader<'a>(&'a Header);
 impl Serialize for PrintedHeader<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_map(None)?;
-        // Scripts rely on `name`, so a name that is no text has both fields.
+        // Scripts rely on `name`, so a header name that is not UTF-8 gets both `name` and `name_base64`.
         let name = String::from_utf8_lossy(&self.0.key);
         object.serialize_entry("name", &name)?;
         if matches!(name, Cow::Owned(_)) {
@@ -61,7 +60,7 @@ fn put<M: SerializeMap>(object: &mut M, name: &str, bytes: Option<&Bytes>) -> Re
     }
 }
 
-/// A record with as much of its place as the input names.
+/// A record parsed from JSON. The topic, partition, offset and timestamp are optional in the input.
 #[derive(Debug, Default)]
 pub(super) struct Given {
     pub(super) topic: Option<String>,
@@ -73,7 +72,7 @@ pub(super) struct Given {
     pub(super) headers: Vec<Header>,
 }
 
-/// The fields of the object. Any other field is refused: it would be lost.
+/// The fields of a JSON record. Unknown fields are rejected, because their data would otherwise be silently dropped.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
@@ -102,21 +101,23 @@ struct HeaderFields {
     value_base64: Option<String>,
 }
 
-/// Tells a field that is null from one that is missing.
+/// Distinguishes a null field from a missing one.
 fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
     Option::deserialize(field).map(Some)
 }
 
-/// Reads one object. The error says what is wrong with it, and the caller adds where it stands.
+/// Parses one JSON record. The error describes the problem, and the caller adds the position in the input.
 pub(super) fn parse(json: &[u8]) -> Result<Given, String> {
-    // Serde would take the elements of an array for the fields.
+    // serde would otherwise accept an array and treat its elements as the fields.
     if !json.starts_with(b"{") {
-        return Err("a record is an object".to_owned());
+        return Err("a record must be a JSON object".to_owned());
     }
+
     let fields: Fields = serde_json::from_slice(json).map_err(|error| problem_with_field(json, &error))?;
     if let Some(partition) = fields.partition.filter(|partition| *partition < 0) {
-        return Err(format!("there is no partition {partition}"));
+        return Err(format!("invalid partition {partition}"));
     }
+
     Ok(Given {
         topic: fields.topic,
         partition: fields.partition,
@@ -129,7 +130,7 @@ pub(super) fn parse(json: &[u8]) -> Result<Given, String> {
     })
 }
 
-/// Parses again to find the field of an error. Tracking the path would slow down every record.
+/// Parses the record again to find the field that caused an error. Tracking the path on the first pass would slow down every record.
 fn problem_with_field(json: &[u8], error: &serde_json::Error) -> String {
     let tracked = serde_path_to_error::deserialize::<_, Fields>(&mut serde_json::Deserializer::from_slice(json));
     let (path, why) = (tracked.err().map(|error| error.path().to_string()), problem(error));
@@ -153,7 +154,7 @@ fn header(fields: HeaderFields) -> Result<Header, String> {
     Ok(Header { key, value })
 }
 
-/// Returns the bytes of a field in the one form that it has; `None` if it is missing.
+/// Returns the bytes of a field given as either text or base64, or `None` if the field is missing.
 fn either(name: &str, text: Option<Option<String>>, base64: Option<String>) -> Result<Option<Option<Bytes>>, String> {
     match (text, base64) {
         (Some(Some(_)), Some(_)) => Err(format!("both `{name}` and `{name}_base64` are given")),
@@ -167,7 +168,7 @@ fn decode(name: &str, base64: &str) -> Result<Bytes, String> {
     STANDARD.decode(base64).map(Bytes::from).map_err(|error| wrong(error).trim_end_matches('.').to_owned())
 }
 
-/// serde's words, and what they mean to the author of the JSON.
+/// Phrases in serde's error messages, each with its replacement in JSON terminology.
 const JSON_TERMS: [(&str, &str); 9] = [
     ("invalid type: map", "invalid type: object"),
     ("invalid type: sequence", "invalid type: array"),
@@ -181,9 +182,9 @@ const JSON_TERMS: [(&str, &str); 9] = [
 ];
 const UNPAIRED_SURROGATE: &str = "a \\u escape is an unpaired surrogate, which is not valid Unicode";
 
-/// The parser's message without its place, which counts from the value and not from the beginning of the input.
+/// Returns the parser's message without its line and column, which are relative to the value rather than to the whole input.
 pub(super) fn problem(error: &serde_json::Error) -> String {
-    /// The message may quote a value of any length.
+    /// The length limit of the message, which may quote an arbitrarily long value.
     const CHARACTERS_MAX: usize = 300;
     let message = error.to_string();
     let place = format!(" at line {} column {}", error.line(), error.column());

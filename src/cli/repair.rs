@@ -1,4 +1,4 @@
-//! `ottla repair`: finds damage in the data directory of a stopped broker, and takes it out.
+//! `ottla repair`: finds and removes corrupt ranges in the data directory of a stopped broker.
 
 use std::path::PathBuf;
 
@@ -11,35 +11,32 @@ use super::value;
 use crate::broker::repair::{Damaged, RepairError, Report, Wanted, repair};
 use crate::log::Hole;
 
-/// Find damage in a data directory, and take it out.
+/// Find and remove corrupt data in a data directory.
 ///
-/// Reads every byte of every log. Records that cannot be read any more are lost: each range is named with its file,
-/// bytes and offsets. Without --apply nothing is changed. With it, the damaged bytes are kept in a file beside, and
-/// consumers pass over the offsets that are lost; no other record changes, and a lost offset is never given to another
-/// one. The broker must be stopped.
+/// Reads every byte of every log and reports each corrupt range with its file, bytes and offsets. The records in those ranges are lost. Nothing is changed without --apply. With --apply, the corrupt bytes are saved to a file next to the segment, and consumers skip the lost offsets. No other record changes, and lost offsets are never reused. The broker must be stopped.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla repair --data-dir /var/lib/ottla\n  ottla repair --config /etc/ottla/ottla.toml --apply\n  \
 ottla repair --data-dir /var/lib/ottla --topic orders --partition 3 --apply\n\n\
-Exit codes: 0 all can be read, or was repaired; 1 something cannot be read, or a broker runs; 2 wrong arguments; 4 no such topic or partition."
+Exit codes: 0 all data is readable or was repaired; 1 some data is unreadable, or a broker is running; 2 invalid arguments; 4 no such topic or partition."
 )]
 pub struct Args {
-    /// The configuration file, for its broker.data_dir.
+    /// The configuration file to read broker.data_dir from.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The data directory (broker.data_dir).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Only this topic, by its name or id.
+    /// Check only this topic, given by name or id.
     #[arg(long, value_parser = value::topic)]
     topic: Option<String>,
-    /// Only this partition of it.
+    /// Check only this partition of the topic.
     #[arg(long, requires = "topic", value_parser = value::number(0, i32::MAX))]
     partition: Option<i32>,
-    /// Take out what cannot be read. Without it, only say what would be done.
+    /// Remove the corrupt ranges. Without this flag, only report what would be done.
     #[arg(long)]
     apply: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
@@ -51,6 +48,7 @@ pub fn run(args: &Args) -> Exit {
         Ok(disk) => disk,
         Err(exit) => return exit,
     };
+
     let wanted = Wanted { topic: args.topic.clone(), partition: args.partition, apply: args.apply };
     match repair(&disk, &wanted) {
         Ok(report) => match print(&report, args.format) {
@@ -76,7 +74,7 @@ fn print(report: &Report, format: Format) -> Result<(), Failure> {
         let rows: Vec<_> =
             report.damaged.iter().flat_map(|log| log.holes.iter().map(move |hole| row(log, hole))).collect();
         print_table(
-            ["TOPIC", "PARTITION", "LOST OFFSETS", "ENTRIES", "FILE", "BYTES", "WHAT IS WRONG", "KEPT AS"],
+            ["TOPIC", "PARTITION", "LOST OFFSETS", "ENTRIES", "FILE", "BYTES", "PROBLEM", "KEPT AS"],
             &rows,
         )?;
     }
@@ -111,8 +109,9 @@ fn summary(report: &Report) -> String {
         .flat_map(|log| &log.holes)
         .map(|(hole, _)| hole.damage.offsets.end.0 - hole.damage.offsets.start.0)
         .sum();
+
     let found = match ranges {
-        0 => "no damage in what can be read of the logs".to_owned(),
+        0 => "no corruption in the logs that could be read".to_owned(),
         _ => format!(
             "{} in {} cannot be read; {} lost",
             count(ranges, "range"),
@@ -122,9 +121,9 @@ fn summary(report: &Report) -> String {
     };
     let next = match (report.untouched, report.damaged.iter().any(|log| log.repaired)) {
         (true, _) => {
-            "\nNothing was changed. --apply keeps the damaged bytes aside and lets consumers pass over what is lost."
+            "\nNothing was changed. Use --apply to set the corrupt bytes aside so that consumers skip the lost offsets."
         }
-        (false, true) => "\nTaken out: the broker can be started.",
+        (false, true) => "\nThe corrupt ranges were removed: the broker can be started.",
         (false, false) => "",
     };
     format!("{} with {bytes} bytes read: {found}.{next}\n", count(logs, "log"))

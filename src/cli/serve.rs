@@ -1,4 +1,4 @@
-//! `ottla serve`: runs a broker until it is told to stop.
+//! `ottla serve`: runs a broker until it receives a stop signal.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,16 +24,16 @@ use crate::net::TokioNetwork;
 Examples:\n  ottla serve\n  ottla serve --listen 127.0.0.1:0 --data-dir /tmp/ottla\n  ottla serve --config /etc/ottla/ottla.toml\n  \
 OTTLA_BROKER_DURABILITY=page-cache ottla serve")]
 pub struct Args {
-    /// The configuration file; every key is in config/ottla.toml.
+    /// The configuration file. config/ottla.toml documents every key.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where everything is stored (broker.data_dir).
+    /// The data directory (broker.data_dir).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Where Kafka clients connect (kafka.listen); port 0 takes a free one.
+    /// The address for Kafka clients (kafka.listen). Port 0 picks a free port.
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
-    /// Die with the process of this id, which has started this one.
+    /// Exit when the parent process with this id exits.
     #[arg(long, value_name = "PID", hide = true, value_parser = value::number(1, i32::MAX))]
     end_with: Option<i32>,
 }
@@ -50,18 +50,18 @@ impl Args {
     }
 }
 
-/// Has the kernel kill this process when its parent ends, in whatever way.
+/// Asks the kernel to kill this process when its parent exits for any reason.
 fn end_with(parent: i32) -> std::io::Result<()> {
     use rustix::process::{Signal, getppid, set_parent_process_death_signal};
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    // The parent may have ended before the call above.
+    // The parent may have exited before the call above.
     match getppid() {
         Some(now) if now.as_raw_nonzero().get() == parent => Ok(()),
-        _ => Err(std::io::Error::other("it has not started this one, or has ended")),
+        _ => Err(std::io::Error::other("that process is not the parent, or has exited")),
     }
 }
 
-/// File descriptors that connections leave to listeners, other brokers and directories; at most a quarter of all.
+/// The file descriptors reserved for listeners, inter-broker connections and directories. The reserve is capped at a quarter of the limit.
 const SPARE_DESCRIPTORS: u64 = 256;
 
 /// Runs `ottla serve`.
@@ -70,9 +70,10 @@ pub fn run(args: &Args) -> Exit {
     if let Some(parent) = args.end_with
         && let Err(error) = end_with(parent)
     {
-        eprintln!("ottla: end with process {parent}: {error}");
+        eprintln!("ottla: cannot exit with process {parent}: {error}");
         return Exit::Failed;
     }
+
     let config = match args.load() {
         Ok(config) => config,
         Err(error) => {
@@ -80,11 +81,13 @@ pub fn run(args: &Args) -> Exit {
             return Exit::Usage;
         }
     };
+
     logging::init(&config.log);
     if let Some(hint) = kafka_hint(&environment()) {
         tracing::warn!(hint, "KAFKA_* environment variables are ignored");
     }
     watchdog::end_when_broken();
+
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name(watchdog::RUNTIME).build()
     {
         Ok(runtime) => runtime,
@@ -94,7 +97,7 @@ pub fn run(args: &Args) -> Exit {
         }
     };
     let exit = runtime.block_on(serve(config));
-    // Does not wait for blocking work that is left, such as a name lookup.
+    // Do not wait for remaining blocking work, such as a DNS lookup.
     runtime.shutdown_background();
     exit
 }
@@ -110,7 +113,7 @@ async fn serve(mut config: Config) -> Exit {
         }
     };
     let env = system_env(disk);
-    // Set up before the ready line: a process that reads the line may stop the broker at once.
+    // Install the signal handlers before printing the ready line, because its reader may stop the broker immediately.
     let stop = match stop_signal() {
         Ok(stop) => stop,
         Err(error) => {
@@ -122,7 +125,7 @@ async fn serve(mut config: Config) -> Exit {
     let start = tokio::select! {
         biased;
         () = &mut stop => {
-            tracing::info!("stopped before it was ready");
+            tracing::info!("stopped before the broker was ready");
             return Exit::Done;
         }
         start = Broker::start(config.clone(), env) => start,
@@ -130,12 +133,12 @@ async fn serve(mut config: Config) -> Exit {
     let broker = match start {
         Ok(broker) => broker,
         Err(error) => {
-            tracing::error!(%error, "the broker does not start");
+            tracing::error!(%error, "could not start the broker");
             return Exit::Failed;
         }
     };
     if let Err(error) = watchdog::start_watchdog(Handle::current(), Arc::clone(broker.context())) {
-        tracing::error!(%error, "could not start the thread that watches the broker");
+        tracing::error!(%error, "could not start the watchdog thread");
         return Exit::Failed;
     }
     if let Err(error) = console::start(&broker, &config) {
@@ -152,20 +155,20 @@ async fn serve(mut config: Config) -> Exit {
             Exit::Done
         }
         why = broker.expelled() => {
-            tracing::error!(why, "the broker stops");
+            tracing::error!(why, "the broker is shutting down");
             Exit::Failed
         }
     };
     match broker.stop().await {
         Ok(()) => exit,
         Err(error) => {
-            tracing::error!(%error, "the stop was not clean; the next start reads back what it must");
+            tracing::error!(%error, "the shutdown was not clean; the next start will run log recovery");
             Exit::Failed
         }
     }
 }
 
-/// The real disk, network and clock.
+/// Returns an environment with the real disk, network and clock.
 fn system_env(disk: Arc<MmapDisk>) -> Env {
     Env {
         disk,
@@ -177,7 +180,7 @@ fn system_env(disk: Arc<MmapDisk>) -> Env {
             watchdog::end_soon(Exit::DeviceFailed);
             tracing::error!(
                 reason = fatal.reason,
-                "the disk has failed or is gone: the broker stops without acknowledging anything more"
+                "the disk has failed or is gone: the broker exits without acknowledging any more writes"
             );
             std::process::exit(Exit::DeviceFailed as i32);
         }),
@@ -186,7 +189,7 @@ fn system_env(disk: Arc<MmapDisk>) -> Env {
     }
 }
 
-/// Prints the only line on stdout: clients can connect now.
+/// Prints the ready line, which signals that clients can connect. It is the broker's only output on stdout.
 fn announce(broker: &Broker, started: Instant) {
     let admin = broker.admin_address().map(|address| format!(" admin={address}")).unwrap_or_default();
     let kafka = broker.kafka_address();
@@ -219,7 +222,7 @@ fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Raises the soft limit of open files to the hard one, and returns the limit that holds then.
+/// Raises the soft open-file limit to the hard limit, and returns the resulting limit.
 fn raise_descriptor_limit() -> u64 {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
@@ -230,7 +233,7 @@ fn raise_descriptor_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Returns the configured number of connections, or as many as there are descriptors for. The broker refuses any more.
+/// Returns the configured connection limit, reduced if there are too few file descriptors. The broker rejects connections beyond this limit.
 fn fit_connections(configured: u32, descriptors: u64) -> u32 {
     let fitting = connections_with(descriptors).min(configured);
     if fitting < configured {
@@ -239,19 +242,19 @@ fn fit_connections(configured: u32, descriptors: u64) -> u32 {
     fitting
 }
 
-/// The number of connections that so many descriptors leave room for.
+/// Returns the number of client connections that fit within a file descriptor limit.
 pub(super) fn connections_with(descriptors: u64) -> u32 {
     let room = descriptors - log_files(descriptors) - (descriptors / 4).min(SPARE_DESCRIPTORS);
     u32::try_from(room.max(1)).unwrap_or(u32::MAX)
 }
 
-/// The number of descriptors that log files may take.
+/// Returns the maximum number of file descriptors that log files may use.
 fn log_files(descriptors: u64) -> u64 {
     let resting = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
     u64::try_from(files_max(resting)).unwrap_or(u64::MAX)
 }
 
-/// Returns the kernel's boot id. If that fails, a random one makes each start count as after a reboot, which is safe.
+/// Returns the kernel's boot id. If it cannot be read, returns a random id, so that every start is treated as following a reboot, which is the safe assumption.
 fn boot_id() -> String {
     match std::fs::read_to_string("/proc/sys/kernel/random/boot_id") {
         Ok(id) => id.trim().to_owned(),
@@ -273,6 +276,6 @@ mod tests {
             assert!(connections > descriptors / 8, "{connections} of {descriptors}");
             assert!(connections + log_files(descriptors) < descriptors, "{connections} of {descriptors}");
         }
-        assert_eq!(fit_connections(10_000, 20_000), 10_000, "what is configured unless told otherwise");
+        assert_eq!(fit_connections(10_000, 20_000), 10_000, "the default connection limit fits");
     }
 }

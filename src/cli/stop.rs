@@ -1,10 +1,10 @@
-//! The signals that ask a command to end in good order.
+//! The signals that request a graceful shutdown of a command.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connect::Failure;
 
-/// Ctrl-C and SIGTERM.
+/// Listens for Ctrl-C and SIGTERM.
 pub(super) struct Stop([Signal; 2]);
 
 impl Stop {

@@ -1,10 +1,10 @@
-//! Tests every argument of every command with values as users type them.
+//! Tests that every argument of every command tolerates stray whitespace and quotes around its value.
 
 use clap::{Arg, Command};
 
 use super::*;
 
-/// The values that are tried: each argument gets the first one that it accepts.
+/// Candidate values. Each argument is tested with the first one that it accepts.
 const VALUES: &[&str] = &[
     "3",
     "300",
@@ -25,14 +25,14 @@ const VALUES: &[&str] = &[
 ];
 const LISTS: &[&str] = &["3,4", "Empty,Stable", "Empty,Ongoing", "classic,consumer", "ports,seeds"];
 
-/// Commands and arguments whose value is content, or a name that a program chose: blanks and quotes may belong to it.
+/// The `(command, argument)` pairs whose value is taken verbatim, because whitespace and quotes may be part of the value.
 const VERBATIM: &[(&str, &str)] =
     &[("produce", "key"), ("produce", "key_separator"), ("produce", "header"), ("consume", "format")];
-/// Arguments that the configuration reads, which has a test of its own.
+/// The `(command, argument)` pairs that are parsed by the configuration loader, which has its own test.
 const READ_LATER: &[(&str, &str)] =
     &[("serve", "listen"), ("serve", "data_dir"), ("repair", "data_dir"), ("cluster unsafe-recover", "data_dir")];
 
-/// What stands around values that were copied from a page or written for another program.
+/// Prefixes and suffixes that surround values copied from a web page or written for another program.
 const AROUND: [(&str, &str); 8] = [
     (" ", " "),
     ("", "\r"),
@@ -44,7 +44,7 @@ const AROUND: [(&str, &str); 8] = [
     ("\u{201c}", "\u{201d}"),
 ];
 
-/// Returns every command that runs, with the words that lead to it.
+/// Returns every leaf command with its subcommand path.
 fn commands(command: &Command, path: &[String]) -> Vec<(Vec<String>, Command)> {
     let inner = command.get_subcommands().filter(|inner| inner.get_name() != "help");
     let below = |inner: &Command| commands(inner, &[path, &[inner.get_name().to_owned()]].concat());
@@ -62,13 +62,13 @@ fn is_list(argument: &Arg) -> bool {
     argument.get_value_names().is_some_and(|names| names.iter().any(|name| name.ends_with(",...")))
 }
 
-/// Returns what the command would run with.
+/// Parses a command line and returns the debug representation of the result.
 fn parse(program: &mut Command, words: &[String]) -> Result<String, clap::Error> {
     let matches = program.try_get_matches_from_mut(std::iter::once("ottla").chain(words.iter().map(String::as_str)))?;
     Cli::from_arg_matches(&matches).map(|cli| format!("{cli:?}"))
 }
 
-/// Returns a value that the argument accepts after these words.
+/// Returns a value that the argument accepts when it follows `words`.
 fn value_of(program: &mut Command, words: &[String], argument: &Arg) -> &'static str {
     let some = if is_list(argument) { LISTS } else { VALUES };
     let is_taken = |value: &&&str| {
@@ -77,10 +77,10 @@ fn value_of(program: &mut Command, words: &[String], argument: &Arg) -> &'static
         !matches!(kind, Some(clap::error::ErrorKind::ValueValidation | clap::error::ErrorKind::InvalidValue))
     };
     let found = some.iter().find(is_taken);
-    found.unwrap_or_else(|| panic!("{words:?} {}: add a value that it takes", argument.get_id()))
+    found.unwrap_or_else(|| panic!("{words:?} {}: add a value that this argument accepts", argument.get_id()))
 }
 
-/// Returns a command line that lacks only this argument, and a value for the argument.
+/// Returns a command line that is complete except for `argument`, and a valid value for `argument`.
 fn line(program: &mut Command, path: &[String], command: &Command, argument: &Arg) -> (Vec<String>, &'static str) {
     let others = command.get_arguments().filter(|other| other.get_action().takes_values());
     let others: Vec<&Arg> = others.filter(|other| other.get_id() != argument.get_id()).collect();
@@ -89,12 +89,14 @@ fn line(program: &mut Command, path: &[String], command: &Command, argument: &Ar
         let value = value_of(program, &words, other);
         words.push(word(other, value));
     }
+
     let value = value_of(program, &words, argument);
     let mut is_whole = |words: &[String]| parse(program, &[words, &[word(argument, value)]].concat()).is_ok();
     if is_whole(&words) {
         return (words, value);
     }
-    // Some arguments need another one.
+
+    // Some arguments require another argument.
     for other in others.iter().filter(|other| !other.is_required_set()) {
         for of_other in VALUES.iter().chain(LISTS) {
             let more = [&words[..], &[word(other, of_other)]].concat();
@@ -103,7 +105,7 @@ fn line(program: &mut Command, path: &[String], command: &Command, argument: &Ar
             }
         }
     }
-    panic!("{path:?} {}: no line has it", argument.get_id());
+    panic!("{path:?} {}: found no valid command line with this argument", argument.get_id());
 }
 
 #[test]
@@ -127,13 +129,13 @@ fn every_argument_is_read_with_what_stands_around_it() {
                 typed.extend([value.replace(',', ", "), value.replace(',', "\",\"")]);
             }
             let mut read = |value: &str| parse(&mut program, &[&words[..], &[word(argument, value)]].concat());
-            let clean = read(value).expect("it was tried");
+            let clean = read(value).expect("the value was accepted above");
             for typed in typed {
                 let told = match read(&typed) {
                     Ok(same) if same == clean => continue,
-                    // A program may have given its group this very name.
-                    Err(error) if error.to_string().contains("a name with that has") => continue,
-                    Ok(_) => "another value, and nothing is said".to_owned(),
+                    // A group name may really contain these characters, so it is rejected rather than trimmed.
+                    Err(error) if error.to_string().contains("to include such a character") => continue,
+                    Ok(_) => "silently parsed as a different value".to_owned(),
                     Err(error) => error.to_string().lines().next().unwrap_or_default().to_owned(),
                 };
                 wrong.push(format!("{} {:?}: {told}", words.join(" "), word(argument, &typed)));
@@ -142,5 +144,5 @@ fn every_argument_is_read_with_what_stands_around_it() {
     }
     assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
     assert!(arguments > 200, "{arguments} arguments were found");
-    assert_eq!(left_out.len(), VERBATIM.len() + READ_LATER.len(), "all exceptions are there: {left_out:?}");
+    assert_eq!(left_out.len(), VERBATIM.len() + READ_LATER.len(), "every exception exists: {left_out:?}");
 }

@@ -1,4 +1,4 @@
-//! `ottla user ...`: users and their passwords.
+//! `ottla user ...`: manages users and their passwords.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -17,9 +17,9 @@ use crate::protocol::messages::describe_user_scram_credentials::{DescribeUserScr
 use crate::protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use crate::security::scram;
 
-/// Create, list and delete users who sign in with a password.
+/// Manage users and their passwords.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such user.")]
+#[command(after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, 4 no such user.")]
 pub struct Args {
     #[command(subcommand)]
     command: Command,
@@ -27,35 +27,41 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create a user, or change a password: for SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN.
+    /// Create a user or change a password.
+    ///
+    /// The password is valid for SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN.
     #[command(after_help = "Examples:\n  ottla user set ann --new-password-file ann.password\n  \
 ottla user set ann > ann.password\n  pass show kafka/ann | ottla user set ann --new-password-file -")]
     Set {
-        /// The user.
+        /// The user name.
         #[arg(value_parser = value::user)]
         name: String,
-        /// A file with the password; - is standard input. Left out, a password is made up and printed, this once.
+        /// A file with the new password, or - for standard input. If omitted, a password is generated and printed once.
         #[arg(long, value_name = "FILE")]
         new_password_file: Option<PathBuf>,
         #[command(flatten)]
         connect: Connect,
     },
-    /// Delete a user's password. The user's ACLs, quotas and open connections stay.
+    /// Delete a user's password.
+    ///
+    /// The user's ACLs, quotas and open connections are not affected.
     #[command(after_help = "Example:\n  ottla user delete ann && ottla acl delete --principal ann")]
     Delete {
-        /// The user.
+        /// The user name.
         #[arg(value_parser = value::user)]
         name: String,
-        /// It is fine if the user is not there.
+        /// Do not fail if the user does not exist.
         #[arg(long)]
         if_exists: bool,
         #[command(flatten)]
         connect: Connect,
     },
-    /// List users. The admin of the brokers' configuration is not among them.
+    /// List users.
+    ///
+    /// The admin user defined in the broker configuration is not listed.
     #[command(after_help = "Examples:\n  ottla user list\n  ottla user list --format json")]
     List {
-        /// How the result is printed.
+        /// The output format.
         #[arg(long, value_enum, default_value_t)]
         format: Format,
         #[command(flatten)]
@@ -76,7 +82,7 @@ pub fn run(args: &Args) -> Exit {
     })
 }
 
-/// A password that cannot be guessed, and that needs no quotes in any file.
+/// Generates a random password that needs no quoting in any file format.
 pub(super) fn new_password() -> String {
     scram::nonce().replace('+', "p").replace('/', "s")
 }
@@ -97,7 +103,7 @@ async fn set(name: &str, file: Option<&Path>, connect: &Connect) -> Result<(), F
 }
 
 pub(super) async fn set_password(client: &mut Client, name: &str, password: &str) -> Result<(), ClientError> {
-    // A request may name a user only once.
+    // A request may contain each user only once, so send one request per mechanism.
     for (done, hash) in ScramHash::ALL.iter().enumerate() {
         let (salt, rounds) = (scram::nonce().into_bytes(), *Credential::ITERATIONS.start());
         let upsertion = ScramCredentialUpsertion {
@@ -108,7 +114,7 @@ pub(super) async fn set_password(client: &mut Client, name: &str, password: &str
             salt: salt.into(),
         };
         let request = AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() };
-        let hint = "the old password may still count for one mechanism: set the new one again";
+        let hint = "the old password may still be valid for one mechanism: set the new password again";
         let hinted = |error| if done > 0 { ClientError::Hinted { error: Box::new(error), hint } } else { error };
         alter(client, &request, &format!("setting the password of user {name}")).await.map_err(hinted)?;
     }
@@ -118,7 +124,7 @@ pub(super) async fn set_password(client: &mut Client, name: &str, password: &str
 pub(super) async fn delete_password(client: &mut Client, name: &str, if_exists: bool) -> Result<(), Failure> {
     let found = describe(client, Some(name)).await?;
     if found.is_empty() && !if_exists {
-        return Err(Failure::NotFound(format!("there is no user {name}")));
+        return Err(Failure::NotFound(format!("user {name} does not exist")));
     }
     for credential in found.iter().flat_map(|user| &user.credential_infos) {
         let deletion = ScramCredentialDeletion { name: name.into(), mechanism: credential.mechanism };
@@ -144,12 +150,12 @@ pub(super) fn mechanisms(user: &DescribeUserScramCredentialsResult) -> Vec<&'sta
 }
 
 async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest, what: &str) -> Result<(), ClientError> {
-    // Not the controller: the open connection outlasts a change of its own user's password.
+    // Use the open connection rather than a new one to the controller: it stays authenticated if this client changes its own password.
     let results = client.ask(request).await?.results;
     results.iter().try_for_each(|result| ClientError::check(what, result.error_code, result.error_message.as_deref()))
 }
 
-/// Returns the user of this name if there is one, or all users.
+/// Describes the named user, or all users if `name` is `None`. The result is empty if the named user does not exist.
 pub(super) async fn describe(
     client: &mut Client,
     name: Option<&str>,

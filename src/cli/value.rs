@@ -1,6 +1,6 @@
-//! Reads values with what users type around them: like the clean form, or with an error that names the cause.
+//! Lenient parsers for argument values. A value with stray whitespace or quotes is either parsed like the clean value or rejected with an error that explains why.
 //!
-//! `as_typed` does so for the words, paths and negative numbers of all arguments. Others name a parser below.
+//! `as_typed` applies this to the keywords, paths and negative numbers of all arguments. Other arguments select one of the parsers below.
 
 use std::any::TypeId;
 use std::ffi::{OsStr, OsString};
@@ -17,9 +17,9 @@ pub(super) use super::shown::shown;
 use crate::config::lenient;
 use crate::machine::controller::{Kind, names};
 
-/// Lets an argument accept its value as users type it.
+/// Enables lenient value parsing for an argument.
 pub(super) fn as_typed(argument: Arg) -> Arg {
-    // The argument's parser accepts or refuses `-1`; clap alone would report an unknown flag.
+    // Let the argument's own parser accept or reject `-1`. By default, clap would report an unknown flag.
     let argument = match argument.is_allow_hyphen_values_set() {
         true => argument,
         false => argument.allow_negative_numbers(true),
@@ -35,7 +35,7 @@ pub(super) fn as_typed(argument: Arg) -> Arg {
     }
 }
 
-/// Parses one of a few words, in upper or lower case.
+/// A case-insensitive parser for a fixed set of keywords.
 #[derive(Clone)]
 struct Word<T: ValueEnum + Clone + Send + Sync + 'static>(EnumValueParser<T>);
 
@@ -52,9 +52,9 @@ impl<T: ValueEnum + Clone + Send + Sync + 'static> TypedValueParser for Word<T> 
     }
 }
 
-/// Returns the path that the user meant: without quotes and spaces around it, and with `~` as the home directory.
+/// Strips quotes and spaces around a path, and expands a leading `~` to the home directory.
 ///
-/// Shells replace `~` only at the beginning of a word. A path that exists exactly as typed is returned unchanged.
+/// Shells expand `~` only at the start of a word. A path that exists exactly as typed is returned unchanged.
 pub(super) fn normalize_path(path: &Path, home: Option<&Path>) -> PathBuf {
     let Some(text) = path.to_str().filter(|_| !path.exists()) else { return path.into() };
     let text = lenient::unquoted(text);
@@ -66,13 +66,13 @@ pub(super) fn normalize_path(path: &Path, home: Option<&Path>) -> PathBuf {
     }
 }
 
-/// Describes the first character that only looks like the one that is needed, and names its argument.
+/// Describes the first confusable character in the arguments, such as a no-break space, and the argument that contains it.
 pub(super) fn lookalike(arguments: &[OsString]) -> Option<String> {
     let mut texts = arguments.iter().filter_map(|argument| argument.to_str());
     texts.find_map(|text| lenient::describe_confusable(text).map(|cause| format!("in `{text}`, {cause}")))
 }
 
-/// Reads a whole number from `min` to `max`.
+/// Returns a parser for an integer from `min` to `max`.
 pub fn number<T>(min: T, max: T) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static
 where
     T: Copy + TryFrom<i128> + TryInto<i128> + Send + Sync + 'static,
@@ -80,24 +80,24 @@ where
     move |text| {
         lenient::number(text, min, max).map_err(|(wanted, cause)| {
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-            format!("{wanted} is wanted{cause}")
+            format!("expected {wanted}{cause}")
         })
     }
 }
 
-/// Reads a host and a port.
+/// Parses a `host:port` address.
 pub fn address(text: &str) -> Result<String, String> {
-    let address = lenient::address(text).map_err(|cause| cause.unwrap_or_else(|| "host:port is wanted".to_owned()))?;
+    let address = lenient::address(text).map_err(|cause| cause.unwrap_or_else(|| "expected host:port".to_owned()))?;
     Ok(address.to_string())
 }
 
-/// Reads a name that can contain neither blanks nor quotes.
+/// Parses a name that cannot contain whitespace or quotes, and strips any that surround it.
 pub fn name(text: &str) -> Result<String, String> {
     let name = lenient::unquoted(text);
-    if name.is_empty() { Err("a name is wanted".to_owned()) } else { Ok(name.to_owned()) }
+    if name.is_empty() { Err("expected a name".to_owned()) } else { Ok(name.to_owned()) }
 }
 
-/// Reads a topic's name.
+/// Parses a topic name.
 pub fn topic(text: &str) -> Result<String, String> {
     let name = lenient::unquoted(text);
     match names::check_name(name) {
@@ -106,59 +106,59 @@ pub fn topic(text: &str) -> Result<String, String> {
     }
 }
 
-/// Reads a group's name. Any text can be one, so a blank or quote at an end is refused, not stripped: `\xHH` writes it.
+/// Parses a group name. Any text is a valid group name, so leading or trailing whitespace and quotes are rejected rather than stripped. The user can write them as `\xHH`.
 pub fn group(text: &str) -> Result<String, String> {
     let is_plain = !text.is_empty() && lenient::unquoted(text) == text && !text.starts_with(lenient::is_dash);
     match is_plain {
         false => {
-            Err(r"begins or ends as no name does; a name with that has it as \xHH, like \x20 for a space".to_owned())
+            Err(r"is empty or has a stray first or last character; to include such a character, write \xHH, like \x20 for a space".to_owned())
         }
         true if text.contains(r"\x") => String::from_utf8(unescape(text)).map_err(|_| "is not UTF-8".to_owned()),
         true => Ok(text.to_owned()),
     }
 }
 
-/// Reads a transactional id, which may be any text, like a group's name.
+/// Parses a transactional id. Like a group name, it may be any text.
 pub fn transactional_id(text: &str) -> Result<String, String> {
     group(text)
 }
 
-/// Returns a parser for one of `words`, of which only the letters and digits count, in upper or lower case.
+/// Returns a parser that accepts one of `words`, ignoring case and all characters other than letters and digits.
 pub fn one_of(
     words: &'static [&'static str],
 ) -> impl Fn(&str) -> Result<String, String> + Clone + Send + Sync + 'static {
     move |text| find_word(words.iter().map(|word| (*word, *word)), text).map(str::to_owned)
 }
 
-/// As [`one_of`], for words that stand for values.
+/// Returns a parser that maps one of `words` to its value. Words are matched as in [`one_of`].
 pub fn word<T: Copy + Sync>(
     words: &'static [(&'static str, T)],
 ) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static {
     move |text| find_word(words.iter().copied(), text)
 }
 
-/// Returns the value of the word whose letters and digits the text has.
+/// Returns the value of the word that matches `text`, ignoring case and all characters other than letters and digits.
 pub fn find_word<T>(words: impl Iterator<Item = (&'static str, T)> + Clone, text: &str) -> Result<T, String> {
     let letters =
         |text: &str| text.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
     let found = words.clone().find(|(word, _)| letters(word) == letters(text)).map(|(_, value)| value);
-    found.ok_or_else(|| format!("one of {} is wanted", words.map(|(word, _)| word).collect::<Vec<_>>().join(", ")))
+    found.ok_or_else(|| format!("expected one of {}", words.map(|(word, _)| word).collect::<Vec<_>>().join(", ")))
 }
 
-/// Reads a user's name, with or without the `User:` that ACLs put before it.
+/// Parses a user name, with or without the `User:` prefix of ACL principals.
 pub fn user(text: &str) -> Result<String, String> {
     let text = lenient::unquoted(text);
     let user = name(text.strip_prefix("User:").or_else(|| text.strip_prefix("user:")).unwrap_or(text))?;
-    if user.contains(char::is_control) { Err("a name has no control characters".to_owned()) } else { Ok(user) }
+    if user.contains(char::is_control) { Err("a name must not contain control characters".to_owned()) } else { Ok(user) }
 }
 
-/// Reads an IP address.
+/// Parses an IP address.
 pub fn ip(text: &str) -> Result<IpAddr, String> {
     let address = lenient::unquoted(text).trim_matches(['[', ']']).parse::<IpAddr>();
-    address.map(|address| address.to_canonical()).map_err(|_| "an IP address is wanted, not a name".to_owned())
+    address.map(|address| address.to_canonical()).map_err(|_| "expected an IP address, not a host name".to_owned())
 }
 
-/// Returns a text as one word for a shell.
+/// Quotes `text`, if necessary, so that a shell reads it as one word.
 pub(super) fn for_shell(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
@@ -173,9 +173,9 @@ mod tests {
         let read = number(1, 100_u16);
         assert_eq!((read("7"), read(" 1_0\r")), (Ok(7), Ok(10)));
         for wrong in ["0", "-1", "101", "99999999999999999999999999999999999999999", "x", ""] {
-            assert_eq!(read(wrong).unwrap_err(), "an integer from 1 to 100 is wanted", "{wrong:?}");
+            assert_eq!(read(wrong).unwrap_err(), "expected an integer from 1 to 100", "{wrong:?}");
         }
-        assert!(read("1k").unwrap_err().contains("digits alone"));
+        assert!(read("1k").unwrap_err().contains("digits only"));
         assert_eq!(number(-1, i32::MAX)("\u{2212}1"), Ok(-1));
     }
 
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(topic(" 'orders'\r"), Ok("orders".to_owned()));
         assert!(topic("\u{2013}partitions").unwrap_err().contains("characters other than ASCII"));
         assert!(topic("a,b").is_err() && topic("").is_err());
-        assert_eq!(topic("__cluster_metadata"), Ok("__cluster_metadata".to_owned()), "others have it");
+        assert_eq!(topic("__cluster_metadata"), Ok("__cluster_metadata".to_owned()), "Kafka has this topic");
     }
 
     #[test]
@@ -208,6 +208,6 @@ mod tests {
     fn words_are_found_whatever_stands_between_their_parts() {
         let read = one_of(&["Empty", "PreparingRebalance"]);
         assert_eq!(read(" PREPARING_REBALANCE"), Ok("PreparingRebalance".to_owned()));
-        assert_eq!(read("Full"), Err("one of Empty, PreparingRebalance is wanted".to_owned()));
+        assert_eq!(read("Full"), Err("expected one of Empty, PreparingRebalance".to_owned()));
     }
 }

@@ -1,7 +1,6 @@
-//! Ends a broker that cannot recover by itself. A restart is safe: the logs hold all that was acknowledged.
+//! Terminates a broker that cannot recover by itself. A restart is safe, because the logs hold all acknowledged writes.
 //!
-//! A panic that breaks state of the whole broker ends the process at once. If the broker hangs, for instance because
-//! its threads wait for each other, a thread outside of the runtime ends the process.
+//! A panic that corrupts broker-wide state terminates the process immediately. If the broker hangs, for example in a deadlock, a watchdog thread outside the runtime terminates the process.
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -17,50 +16,51 @@ use crate::sync;
 /// The name of the runtime's threads.
 pub const RUNTIME: &str = "ottla";
 
-/// How often the watching thread asks the runtime for an answer.
+/// The interval at which the watchdog probes the runtime.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// How many such intervals may pass without an answer. A count, since the process may itself have been stopped.
+/// The number of probe intervals that may pass without a response. Intervals are counted instead of measuring elapsed time, because the whole process may have been suspended.
 const SILENT_MAX: u32 = 10;
 
-/// How long the process may take to log why it ends.
+/// The time that the process has to log its reason for exiting.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
-/// Makes the process end when a panic breaks state that the whole broker needs.
+/// Installs a hook that exits the process when a panic corrupts broker-wide state.
 pub fn end_when_broken() {
     sync::on_broken(Box::new(|what| {
         end_soon(Exit::Broken);
         tracing::error!(
             what,
-            "a bug has broken the broker (see the panic above): it ends, and nothing acknowledged is lost; start it again"
+            "a bug has corrupted the broker's in-memory state (see the panic above): exiting; no acknowledged data is lost, restart the broker"
         );
         std::process::exit(Exit::Broken as i32);
     }));
 }
 
-/// Ends the process after `LAST_WORDS`, even if the log blocks because no program reads it.
+/// Exits the process after a short grace period, even if logging blocks because nothing reads the log output.
 pub fn end_soon(code: Exit) {
     let end = move || {
         thread::sleep(LAST_WORDS);
         std::process::exit(code as i32);
     };
-    // If no thread can be started, the caller still ends the process after it has logged why.
+    // If the thread cannot be started, the caller still exits the process after logging the reason.
     let _ = thread::Builder::new().name("end".to_owned()).spawn(end);
 }
 
-/// Ends the process when the runtime hangs, or when a lock that all requests need is never released.
+/// Starts a thread that exits the process if the runtime hangs, or if a lock that all requests need is never released.
 ///
 /// # Errors
-/// If the thread cannot be started.
+/// Fails if the thread cannot be started.
 pub fn start_watchdog(runtime: Handle, context: Arc<Context>) -> std::io::Result<()> {
     let watch = move || {
         let ask = move || drop((context.controller.leader(), context.brokers(), context.replicas.counts()));
         if !wait_until_stuck(&runtime, ASK_EVERY, ask, waits_for_disk) {
             return;
         }
+
         end_soon(Exit::Broken);
         let threads: String = threads().iter().map(|(name, state, at)| format!("\n  {name} {state} {at}")).collect();
         tracing::error!(
-            "the broker has stood still for {SILENT_MAX} s: it ends; start it again. Locks:{}\nThreads of the process:{threads}",
+            "the broker has hung for {SILENT_MAX} s: exiting; restart the broker. Locks:{}\nThreads of the process:{threads}",
             sync::threads::report()
         );
         std::process::exit(Exit::Broken as i32);
@@ -68,9 +68,9 @@ pub fn start_watchdog(runtime: Handle, context: Arc<Context>) -> std::io::Result
     thread::Builder::new().name("watch".to_owned()).spawn(watch).map(drop)
 }
 
-/// Returns `true` when the runtime has left `ask` unanswered for `SILENT_MAX` intervals, `false` when it has ended.
+/// Runs `ask` on the runtime periodically. Returns `true` if a run does not complete within `SILENT_MAX` intervals, and `false` if the runtime has shut down.
 ///
-/// Late answers are fine. Intervals do not count while the broker `waits` for what a restart would wait for, too.
+/// Slow responses are tolerated. Intervals in which `waits` returns true do not count, because a restarted broker would block on the same resource.
 fn wait_until_stuck(
     runtime: &Handle,
     every: Duration,
@@ -83,9 +83,10 @@ fn wait_until_stuck(
         let ask = Arc::clone(&ask);
         runtime.spawn(async move {
             ask();
-            // The receiver has gone only if the process ends.
+            // The receiver is dropped only when the process is exiting.
             let _ = tell.send(());
         });
+
         let mut silent = 0;
         loop {
             match told.recv_timeout(every) {
@@ -102,18 +103,18 @@ fn wait_until_stuck(
     }
 }
 
-/// Whether the broker waits for a disk. One that was frozen for a snapshot, for instance, goes on by itself.
+/// Returns whether the broker is blocked on disk I/O. That is not a hang: a disk that was frozen for a snapshot, for example, resumes by itself.
 fn waits_for_disk() -> bool {
     is_held_up(&threads(), &sync::threads::holders())
 }
 
-/// Whether a thread of the runtime waits for a disk, or one of the `holders` of locks that the runtime may need.
+/// Returns whether a runtime thread, or one of the `holders` of locks that the runtime may need, is blocked on disk I/O.
 fn is_held_up(threads: &[Thread], holders: &[String]) -> bool {
     let is_needed = |name: &String| name == RUNTIME || holders.contains(name);
     threads.iter().any(|(name, state, _)| *state == 'D' && is_needed(name))
 }
 
-/// A thread as `/proc` shows it: its name, its state, and where in the kernel it waits.
+/// A thread as reported by `/proc`: its name, its state, and the kernel function in which it waits.
 type Thread = (String, char, String);
 
 fn threads() -> Vec<Thread> {
@@ -121,7 +122,7 @@ fn threads() -> Vec<Thread> {
     let read = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     let thread = |task: std::path::PathBuf| {
         let (name, stat, waits) = (read(task.join("comm")), read(task.join("stat")), read(task.join("wchan")));
-        // The name stands in brackets and may hold any character.
+        // The thread name is in parentheses and may contain any character.
         let state = stat.rsplit(") ").next().and_then(|rest| rest.chars().next()).unwrap_or('?');
         (name.trim().to_owned(), state, waits.trim().to_owned())
     };
@@ -139,9 +140,9 @@ mod tests {
         };
         let holders = ["write-1".to_owned()];
         assert!(is_held_up(&others(RUNTIME, 'D'), &[]));
-        assert!(is_held_up(&others("write-1", 'D'), &holders), "a log's writer, whom its core waits for");
-        assert!(!is_held_up(&others("write-1", 'S'), &holders), "it waits for another thread");
-        assert!(!is_held_up(&others("flush-1", 'D'), &holders), "no thread waits for what it has");
+        assert!(is_held_up(&others("write-1", 'D'), &holders), "a lock holder is blocked on the disk");
+        assert!(!is_held_up(&others("write-1", 'S'), &holders), "the lock holder waits for another thread");
+        assert!(!is_held_up(&others("flush-1", 'D'), &holders), "the blocked thread holds no lock");
     }
 
     #[test]

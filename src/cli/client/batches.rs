@@ -1,47 +1,47 @@
-//! Walks the record batches of a fetched piece of log, each one checked before it is handed out.
+//! Iterates over the record batches in a Fetch response, and validates each batch before returning it.
 //!
-//! A broker cuts its answer by bytes, so the last batch may be there in part only: it is left out.
+//! A broker truncates its response at a byte limit, so the last batch may be incomplete. An incomplete batch is skipped.
 
 use bytes::Bytes;
 
 use crate::protocol::batch::{self, BatchError, BatchHeader, LENGTH_OVERHEAD};
 
-/// Why a fetched batch is refused.
+/// The reason why a fetched batch is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchesError {
     /// The header is malformed.
     #[error("the batch at offset {offset} is malformed: {error}")]
     Malformed {
-        /// The offset that the batch was due at.
+        /// The offset at which the batch was expected.
         offset: i64,
-        /// What is wrong with it.
+        /// The parse error.
         error: BatchError,
     },
-    /// The bytes are not those that were written.
+    /// The batch's CRC does not match its contents.
     #[error("the batch at offset {offset} fails its CRC check")]
     Crc {
         /// The batch's base offset.
         offset: i64,
     },
     /// The record format is older than Kafka 0.11.
-    #[error("the batch at offset {offset} has the old record format {magic}, which is not read here")]
+    #[error("the batch at offset {offset} has the old record format {magic}, which is not supported")]
     OldFormat {
         /// The batch's base offset.
         offset: i64,
-        /// The format.
+        /// The batch's magic byte.
         magic: i8,
     },
-    /// The batch does not follow the one before it.
-    #[error("the batch at offset {got} ends before offset {expected}, which was due")]
+    /// The batch ends before the next expected offset.
+    #[error("the batch at offset {got} ends before the expected offset {expected}")]
     Backwards {
-        /// The offset that was due.
+        /// The next expected offset.
         expected: i64,
         /// The batch's base offset.
         got: i64,
     },
 }
 
-/// Iterator over the whole batches of fetched records; ends at the first error.
+/// An iterator over the complete batches in fetched records. It stops after the first error.
 #[derive(Debug)]
 pub struct Batches {
     records: Bytes,
@@ -49,13 +49,13 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// The batches of `records`, which were fetched from `offset` on.
+    /// Creates an iterator over `records`, which were fetched starting at `offset`.
     #[must_use]
     pub const fn new(records: Bytes, offset: i64) -> Self {
         Self { records, next_offset: offset }
     }
 
-    /// The offset behind the last batch that was handed out.
+    /// Returns the offset after the last batch returned.
     #[must_use]
     pub const fn next_offset(&self) -> i64 {
         self.next_offset
@@ -68,12 +68,14 @@ impl Batches {
         if LENGTH_OVERHEAD + length > self.records.len() {
             return Ok(None);
         }
+
         let malformed = |error| BatchesError::Malformed { offset: self.next_offset, error };
         let header = BatchHeader::parse(&self.records).map_err(malformed)?;
         let offset = header.base_offset;
         if header.magic != batch::MAGIC {
             return Err(BatchesError::OldFormat { offset, magic: header.magic });
         }
+
         let batch = self.records.split_to(header.size_bytes());
         if !batch::crc_matches(&batch) {
             return Err(BatchesError::Crc { offset });
@@ -81,6 +83,7 @@ impl Batches {
         if header.next_offset() <= self.next_offset {
             return Err(BatchesError::Backwards { expected: self.next_offset, got: offset });
         }
+
         self.next_offset = header.next_offset();
         Ok(Some((header, batch)))
     }

@@ -1,4 +1,4 @@
-//! A client of a whole cluster: its connections, by broker.
+//! A client for a whole cluster, with one connection per broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use crate::protocol::messages::metadata::{MetadataRequestTopic, MetadataResponse
 use crate::protocol::messages::{MetadataRequest, MetadataResponse};
 use crate::protocol::wire::Request;
 
-/// The pause before a request is tried again.
+/// The delay before a request is retried.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A cluster, reached through some of its brokers.
+/// A Kafka client that discovers a cluster through its bootstrap brokers.
 #[derive(Debug)]
 pub struct Client {
     bootstrap: Vec<String>,
     credentials: Credentials,
     shortcut: Option<Shortcut>,
     timeout: Duration,
-    /// The connection to one of the given addresses.
+    /// The connection for requests that any broker can handle, initially to a bootstrap broker.
     first: Connection,
-    /// The brokers' addresses, from the last metadata.
+    /// The broker addresses from the latest Metadata response.
     brokers: BTreeMap<i32, String>,
     controller: i32,
     connections: BTreeMap<i32, Connection>,
@@ -35,10 +35,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first address that answers, and learns the others from it. A request may take `timeout`.
+    /// Connects to the first bootstrap broker that responds and discovers the other brokers from it. `timeout` applies to each request.
     ///
     /// # Errors
-    /// If none answers, or one refuses the client.
+    /// Fails if no broker responds, or if a broker rejects the client.
     pub async fn connect(
         bootstrap: &[String],
         credentials: Credentials,
@@ -47,10 +47,10 @@ impl Client {
         Self::connect_by(bootstrap, None, credentials, timeout).await
     }
 
-    /// As [`Client::connect`], with a shortcut to one broker.
+    /// Connects like [`Client::connect`], but reaches the broker in `shortcut` through its local address.
     ///
     /// # Errors
-    /// As there.
+    /// Fails if no broker responds, or if a broker rejects the client.
     pub async fn connect_by(
         bootstrap: &[String],
         shortcut: Option<Shortcut>,
@@ -73,53 +73,53 @@ impl Client {
         Ok(client)
     }
 
-    /// How long each request may take.
+    /// Returns the request timeout.
     #[must_use]
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Whether partitions end at their last stable offsets for this client, and groups' offsets have to be stable.
+    /// Returns whether this client uses `read_committed` isolation. If so, partitions end at their last stable offset, and offset fetches require stable offsets.
     #[must_use]
     pub fn reads_committed(&self) -> bool {
         self.reads_committed
     }
 
-    /// Sets what [`Client::reads_committed`] returns.
+    /// Enables or disables `read_committed` isolation. See [`Client::reads_committed`].
     pub fn set_reads_committed(&mut self, reads_committed: bool) {
         self.reads_committed = reads_committed;
     }
 
-    /// Sends leaders and coordinators no later versions of these APIs.
+    /// Caps the API versions used with leaders and coordinators.
     pub(super) fn limit_versions(&mut self, limits: &'static [(ApiKey, i16)]) {
         self.version_limits = limits;
         self.disconnect();
     }
 
-    /// Closes the connections to leaders and coordinators, and so gives up the answers that they owe.
+    /// Closes the connections to leaders and coordinators, and discards their pending responses.
     pub fn disconnect(&mut self) {
         self.connections.clear();
     }
 
-    /// The brokers by id, with their addresses.
+    /// Returns the broker addresses by broker id.
     #[must_use]
     pub fn brokers(&self) -> &BTreeMap<i32, String> {
         &self.brokers
     }
 
-    /// How a connection of the caller's own gets to this address.
+    /// Returns an endpoint with this client's credentials, so that the caller can open its own connection to `address`.
     #[must_use]
     pub fn endpoint(&self, address: &str) -> Endpoint {
         Endpoint { address: address.to_owned(), credentials: self.credentials.clone() }
     }
 
-    /// A connection to any broker.
+    /// Returns a connection to any broker.
     ///
     /// # Errors
-    /// If the connection was lost and no broker answers now.
+    /// Fails if the connection was lost and no broker responds.
     pub async fn any(&mut self) -> Result<&mut Connection, ClientError> {
         if !self.first.is_usable() {
-            // The given brokers may be away while others, known from their metadata, are up.
+            // The bootstrap brokers may be down while other brokers known from metadata are up.
             let learnt = self.brokers.values().filter(|address| !self.bootstrap.contains(address));
             let all: Vec<String> = self.bootstrap.iter().chain(learnt).cloned().collect();
             self.first = open_any(&all, self.shortcut.as_ref(), &self.credentials, self.timeout).await?;
@@ -127,10 +127,10 @@ impl Client {
         Ok(&mut self.first)
     }
 
-    /// The connection to a broker of the cluster.
+    /// Returns the connection to a broker, and opens it if necessary.
     ///
     /// # Errors
-    /// If the metadata has no such broker, or it cannot be reached.
+    /// Fails if the broker is not in the metadata or is unreachable.
     pub async fn broker(&mut self, id: i32) -> Result<&mut Connection, ClientError> {
         if !self.connections.get(&id).is_some_and(Connection::is_usable) {
             self.connections.remove(&id);
@@ -140,10 +140,10 @@ impl Client {
         Ok(self.connections.get_mut(&id).expect("opened above"))
     }
 
-    /// A new connection to a broker of the cluster, for the caller alone.
+    /// Opens a dedicated connection to a broker.
     ///
     /// # Errors
-    /// If the metadata has no such broker, or it cannot be reached.
+    /// Fails if the broker is not in the metadata or is unreachable.
     pub async fn open(&self, id: i32) -> Result<Connection, ClientError> {
         let address = self.brokers.get(&id).ok_or_else(|| ClientError::Missing {
             broker: self.first.broker().to_owned(),
@@ -154,19 +154,19 @@ impl Client {
         Ok(opened.limited_to(self.version_limits))
     }
 
-    /// Asks any broker.
+    /// Sends a request to any broker and returns the response.
     ///
     /// # Errors
-    /// If no answer came. The caller checks the error codes in it.
+    /// Fails if no response arrives. The caller must check the error codes in the response.
     pub async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         let timeout = self.timeout;
         self.any().await?.call(request, timeout).await
     }
 
-    /// Asks the controller, or any broker if the controller is unknown.
+    /// Sends a request to the controller, or to any broker if the controller is unknown.
     ///
     /// # Errors
-    /// If no answer came. The caller checks the error codes in it.
+    /// Fails if no response arrives. The caller must check the error codes in the response.
     pub async fn ask_controller<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         if !self.brokers.contains_key(&self.controller) {
             return self.ask(request).await;
@@ -174,18 +174,18 @@ impl Client {
         self.ask_broker(self.controller, request).await
     }
 
-    /// Asks one broker.
+    /// Sends a request to the given broker and returns the response.
     ///
     /// # Errors
-    /// If no answer came. The caller checks the error codes in it.
+    /// Fails if no response arrives. The caller must check the error codes in the response.
     pub async fn ask_broker<R: Request>(&mut self, id: i32, request: &R) -> Result<R::Response, ClientError> {
         let timeout = self.timeout;
         self.broker(id).await?.call(request, timeout).await
     }
 
-    /// Asks several brokers at once, and returns the answer or error of each.
+    /// Sends requests to several brokers concurrently, and returns each broker's response or error.
     ///
-    /// If the caller drops the future, the connections that still owe an answer are closed.
+    /// If the future is dropped, the connections with a pending response are closed.
     pub async fn ask_each<R: Request>(
         &mut self,
         requests: Vec<(i32, R)>,
@@ -199,6 +199,7 @@ impl Client {
                 Err(error) => answers.push((id, Err(error))),
             }
         }
+
         for (id, mut connection) in asked {
             answers.push((id, connection.receive::<R>(patience).await));
             self.connections.insert(id, connection);
@@ -206,7 +207,7 @@ impl Client {
         answers
     }
 
-    /// Sends a request and returns its connection, which no other request can use until the answer has come.
+    /// Sends a request and takes its connection out of the pool, so that no other request uses it before the response arrives.
     async fn ask_later<R: Request>(&mut self, id: i32, request: &R) -> Result<Connection, ClientError> {
         self.broker(id).await?;
         let mut connection = self.connections.remove(&id).expect("opened above");
@@ -214,10 +215,10 @@ impl Client {
         Ok(connection)
     }
 
-    /// Asks any broker for the metadata of these topics; of all topics for `None`.
+    /// Fetches the metadata of the given topics, or of all topics if `topics` is `None`, from any broker.
     ///
     /// # Errors
-    /// If no answer came. The caller checks the error codes of single topics.
+    /// Fails if no response arrives. The caller must check the error code of each topic.
     pub async fn metadata(&mut self, topics: Option<&[&str]>, create: bool) -> Result<MetadataResponse, ClientError> {
         let asked =
             |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..MetadataRequestTopic::default() };
@@ -227,18 +228,19 @@ impl Client {
             ..MetadataRequest::default()
         };
         let response = self.ask(&request).await?;
+
         self.controller = response.controller_id;
         self.brokers = response.brokers.iter().map(|b| (b.node_id, address(&b.host, b.port))).collect();
-        // A broker that has moved gets a new connection, to its new address.
+        // Drop the connection to a broker whose address has changed, so that the next request uses the new address.
         let brokers = &self.brokers;
         self.connections.retain(|id, connection| brokers.get(id).is_some_and(|address| address == connection.broker()));
         Ok(response)
     }
 
-    /// Returns a topic when all its partitions have leaders. `create` allows the broker to create the topic.
+    /// Waits until all partitions of a topic have a leader, and returns the topic's metadata. `create` allows the broker to auto-create the topic.
     ///
     /// # Errors
-    /// If there is no such topic, or it has no leaders within the timeout.
+    /// Fails if the topic does not exist, or if a partition is still leaderless after the timeout.
     pub async fn topic(&mut self, name: &str, create: bool) -> Result<MetadataResponseTopic, ClientError> {
         let until = Instant::now() + self.timeout;
         loop {
@@ -263,11 +265,12 @@ impl Client {
             response.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name)).ok_or_else(missing)?;
         if topic.error_code.is_error() {
             return Err(ClientError::Refused {
-                what: format!("topic {name}, asked of broker {broker}"),
+                what: format!("topic {name}, requested from broker {broker}"),
                 code: topic.error_code,
                 message: None,
             });
         }
+
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         let leaderless = topic.partitions.iter().find(|partition| !self.brokers.contains_key(&partition.leader_id));
         match leaderless {
@@ -279,7 +282,7 @@ impl Client {
     }
 }
 
-/// `host:port`, with brackets where the host is an IPv6 address.
+/// Formats `host:port`, with brackets around an IPv6 address.
 pub(super) fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -1,20 +1,20 @@
-//! Asks for a topic's configs.
+//! Fetches the configs of a topic.
 
 use super::cluster::Client;
 use super::error::ClientError;
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 
-/// The Kafka protocol's number for topics, among the resources that have configs.
+/// The resource type of topics in Kafka's config APIs.
 pub const TOPIC_RESOURCE: i8 = 2;
 /// The source of a config that is set on the topic itself (KIP-226).
 pub const SOURCE_TOPIC: i8 = 1;
 
 impl Client {
-    /// Returns all configs that hold for a topic, by name, as that broker knows them, or any broker.
+    /// Returns all effective configs of a topic, sorted by name. Queries `broker`, or any broker if it is `None`.
     ///
     /// # Errors
-    /// If the broker does not answer or refuses.
+    /// Fails if the broker does not respond or returns an error.
     pub async fn topic_configs(
         &mut self,
         broker: Option<i32>,
@@ -33,6 +33,7 @@ impl Client {
             Some(id) => self.broker(id).await?,
             None => self.any().await?,
         };
+
         let mut configs = Vec::new();
         for result in connection.call(&request, timeout).await?.results {
             if result.error_code.is_error() {

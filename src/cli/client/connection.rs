@@ -1,9 +1,8 @@
-//! A connection to one broker. The caller may have any number of requests in flight; the broker answers them in order.
+//! A connection to one broker. Any number of requests may be in flight, and the broker responds to them in order.
 //!
-//! Each answer must have the correlation id that is due. After a failure the connection is not used again, because half
-//! a frame may be on its way. Memory for an answer grows with the bytes that have come, not with the announced size.
-//! The connection has no tasks: it sends and receives only while the caller awaits one of its methods.
-//! Late in a session it signs in again (KIP-368), before the next request that has no other one under way.
+//! Each response must have the expected correlation id. A connection is not reused after a failure, because a partial frame may be in transit. The buffer for a response grows with the bytes received, not with the announced size.
+//!
+//! The connection has no background tasks: it sends and receives only while the caller awaits one of its methods. Once half of a SASL session has passed, it re-authenticates (KIP-368) before the next request that is sent with no other request in flight.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,16 +27,16 @@ use crate::protocol::messages::{
 };
 use crate::protocol::wire::{Message, Request};
 
-/// What the broker's logs call this client.
+/// The client id that this client sends, which appears in the broker's logs.
 pub const CLIENT_ID: &str = "ottla";
 
-/// The version of ApiVersions that is tried first; a broker that lacks it answers with version 0 (KIP-511).
+/// The ApiVersions version to try first. A broker that does not support it responds with version 0 (KIP-511).
 const API_VERSIONS: i16 = 3;
 
-/// The last versions that name topics, of APIs whose later versions only know topic ids. This client is given names.
+/// The last version that identifies topics by name, for each API whose later versions use only topic ids. This client addresses topics by name.
 const NAMES_UPTO: [(ApiKey, i16); 3] = [(ApiKey::Produce, 12), (ApiKey::OffsetCommit, 9), (ApiKey::OffsetFetch, 9)];
 
-/// The most memory for an announced frame before any of it has come.
+/// The maximum number of bytes allocated for a frame based on its announced size alone.
 const TRUSTED_BYTES: usize = 4 << 20;
 
 /// Returns the newest version of an API that this client uses.
@@ -47,18 +46,18 @@ pub fn newest(api: ApiKey) -> i16 {
     named.map_or(*api.spec().versions.end(), |(_, upto)| *upto)
 }
 
-/// The API versions that a broker speaks.
+/// The API versions that a broker supports.
 #[derive(Clone, Debug, Default)]
 pub struct Versions(Vec<(i16, i16, i16)>);
 
 impl Versions {
-    /// First and last version of the API, if the broker has it.
+    /// Returns the broker's minimum and maximum version of an API, or `None` if the broker does not support the API.
     #[must_use]
     pub fn of(&self, api: ApiKey) -> Option<(i16, i16)> {
         self.0.iter().find(|(key, ..)| *key == api.key()).map(|(_, first, last)| (*first, *last))
     }
 
-    /// The newest version that both sides speak, and that names topics.
+    /// Returns the newest version that both sides support, up to the limit of [`newest`].
     #[must_use]
     pub fn common(&self, api: ApiKey) -> Option<i16> {
         let (first, last) = self.of(api)?;
@@ -67,53 +66,53 @@ impl Versions {
     }
 }
 
-/// A broker's address, and what gets a client in there.
+/// A broker address with the credentials for connecting to it.
 #[derive(Clone, Debug, Default)]
 pub struct Endpoint {
-    /// `host:port`.
+    /// The broker's `host:port`.
     pub address: String,
-    /// TLS and the login.
+    /// The TLS and SASL settings.
     pub credentials: Credentials,
 }
 
-/// The way to a broker on this machine. From inside a container, the address that it advertises may lead nowhere.
+/// The local address of a broker on this machine. The broker's advertised address may be unreachable from inside a container.
 #[derive(Clone, Debug)]
 pub struct Shortcut {
-    /// The `host:port` that clients are told, and that its certificate is checked for.
+    /// The advertised `host:port`. The broker's certificate is verified against this host.
     pub advertised: String,
-    /// The `host:port` on which it listens.
+    /// The `host:port` that the broker listens on.
     pub bound: String,
 }
 
-/// A connection whose versions have been agreed on, and whose client has signed in.
+/// A broker connection that has completed version negotiation and authentication.
 #[derive(Debug)]
 pub struct Connection {
     broker: String,
     stream: Stream,
     credentials: Credentials,
-    /// How long each step of a login may take.
+    /// The timeout for each step of authentication.
     patience: Duration,
-    /// From when on the client signs in again.
+    /// The time after which the client re-authenticates.
     renew_at: Option<Instant>,
     versions: Versions,
     has_transactions_v2: bool,
     next_id: i32,
     due: VecDeque<i32>,
-    /// The last frame. Its memory is used for the next one, if the caller has dropped what it got from it.
+    /// The last frame received. Its buffer is reused for the next frame if the caller has dropped all references to it.
     spare: Option<Bytes>,
     usable: bool,
 }
 
 impl Connection {
-    /// Connects to `host:port`, begins TLS, asks for the broker's versions and signs in, each within `patience`.
+    /// Connects to a broker, then performs the TLS handshake, version negotiation and authentication. `patience` is the timeout for each step.
     ///
     /// # Errors
-    /// If the broker cannot be reached, does not answer as a Kafka broker does, or refuses the client.
+    /// Fails if the broker is unreachable, does not speak the Kafka protocol, or rejects the client.
     pub async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ClientError> {
         Self::open_by(endpoint, None, patience).await
     }
 
-    /// As [`Connection::open`], by the shortcut if that leads to this broker.
+    /// Connects like [`Connection::open`], but dials the local address in `shortcut` if that belongs to the same broker.
     pub(super) async fn open_by(
         endpoint: &Endpoint,
         shortcut: Option<&Shortcut>,
@@ -127,6 +126,7 @@ impl Connection {
             Err(_) => return Err(connect(io::Error::from(io::ErrorKind::TimedOut))),
         };
         stream.set_nodelay(true).map_err(connect)?;
+
         let stream = match credentials.tls.clone() {
             None => Stream::Plain(stream),
             Some(config) => {
@@ -135,6 +135,7 @@ impl Connection {
                 begun.map_err(|source| refusal_of_tls(ClientError::Handshake { broker: broker.to_owned(), source }))?
             }
         };
+
         let mut connection = Self {
             broker: broker.to_owned(),
             stream,
@@ -156,18 +157,19 @@ impl Connection {
     async fn sign_in(&mut self) -> Result<(), ClientError> {
         let Some(login) = self.credentials.login.clone() else { return Ok(()) };
         let began = Instant::now();
-        // Boxed, so that the future of every request does not carry its size.
+        // Box the exchange so that it does not enlarge the future of every request.
         let lifetime = Box::pin(self.exchange(&login)).await.inspect_err(|_| self.usable = false)?;
         self.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 2));
         Ok(())
     }
 
-    /// Returns how long the session lasts, if it ends.
+    /// Performs the SASL exchange. Returns the session lifetime, or `None` if the session does not expire.
     async fn exchange(&mut self, login: &Login) -> Result<Option<Duration>, ClientError> {
         let (mechanism, has_token) = (login.mechanism.name(), login.mechanism == Mechanism::OauthBearer);
         let user = if has_token { String::new() } else { format!(" as {}", login.user) };
         let what = format!("signing in{user} with {mechanism} at broker {}", self.broker);
         let denied = |why: String| ClientError::Denied { what: what.clone(), why };
+
         let handshake = self.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
         let offered: Vec<&str> = handshake.mechanisms.iter().map(|name| &**name).collect();
         match handshake.error_code {
@@ -177,9 +179,10 @@ impl Connection {
             }
             code => {
                 let protocol = if self.credentials.tls.is_some() { "SSL" } else { "PLAINTEXT" };
-                return Err(denied(format!("{code}; if this port has no login, give --security-protocol {protocol}")));
+                return Err(denied(format!("{code}; if this port does not use SASL, pass --security-protocol {protocol}")));
             }
         }
+
         let (mut exchange, mut message) = Exchange::begin(login);
         loop {
             let said = self.ask(&SaslAuthenticateRequest { auth_bytes: message.into() }).await?;
@@ -200,7 +203,7 @@ impl Connection {
         }
     }
 
-    /// One request of a login, and its answer.
+    /// Sends one request of the SASL exchange and returns its response.
     async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         self.send_at(self.version(R::API)?, request, true).await?;
         self.receive::<R>(self.patience).await
@@ -219,12 +222,13 @@ impl Connection {
         };
         self.send_at(API_VERSIONS, &request, true).await?;
         let frame = self.frame(ApiKey::ApiVersions, patience).await?;
-        // A broker that lacks this version answers in version 0. Every version begins with the error code.
+        // A broker that does not support this version responds with version 0. In every version, the body starts with the error code.
         let refused = frame.get(4..6) == Some(&ErrorCode::UNSUPPORTED_VERSION.0.to_be_bytes()[..]);
         let response: ApiVersionsResponse = self.decode(frame, if refused { 0 } else { API_VERSIONS })?;
         if response.error_code.is_error() && !refused {
             return Err(self.refused("ApiVersions", response.error_code, None));
         }
+
         self.has_transactions_v2 = response
             .finalized_features
             .iter()
@@ -232,19 +236,19 @@ impl Connection {
         Ok(Versions(response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect()))
     }
 
-    /// The broker's address, as it was given.
+    /// Returns the broker address that this connection was opened with.
     #[must_use]
     pub fn broker(&self) -> &str {
         &self.broker
     }
 
-    /// Whether the broker tells producers to use transactions V2 (KIP-890).
+    /// Returns whether the broker advertises transactions V2 (KIP-890).
     #[must_use]
     pub fn has_transactions_v2(&self) -> bool {
         self.has_transactions_v2
     }
 
-    /// Uses no later versions of these APIs.
+    /// Caps the versions that this connection uses for the given APIs.
     pub(super) fn limited_to(mut self, limits: &[(ApiKey, i16)]) -> Self {
         for (key, _, last) in &mut self.versions.0 {
             if let Some((_, upto)) = limits.iter().find(|(api, _)| api.key() == *key) {
@@ -254,52 +258,52 @@ impl Connection {
         self
     }
 
-    /// Whether nothing has failed on the connection yet.
+    /// Returns whether the connection is still usable, which means that no operation on it has failed.
     #[must_use]
     pub fn is_usable(&self) -> bool {
         self.usable
     }
 
-    /// The version in which requests of that API are sent.
+    /// Returns the version used for requests of an API.
     ///
     /// # Errors
-    /// If there is none in common.
+    /// Fails if the client and the broker have no version in common.
     pub fn version(&self, api: ApiKey) -> Result<i16, ClientError> {
         let theirs = || self.versions.of(api);
         let broker = || self.broker.clone();
         self.versions.common(api).ok_or_else(|| ClientError::Version { broker: broker(), api, theirs: theirs() })
     }
 
-    /// Returns the error for a request that the broker refused.
+    /// Builds the error for a request that the broker rejected.
     #[must_use]
     pub fn refused(&self, what: &str, code: ErrorCode, message: Option<&str>) -> ClientError {
-        let what = format!("{what} refused by broker {}", self.broker);
+        let what = format!("{what} rejected by broker {}", self.broker);
         ClientError::Refused { what, code, message: message.filter(|text| !text.is_empty()).map(ToOwned::to_owned) }
     }
 
-    /// Sends a request and waits for its answer; nothing else may be under way.
+    /// Sends a request and waits for its response. No other request may be in flight.
     ///
     /// # Errors
-    /// If no answer came within `patience`, or it cannot be read. The caller checks the error codes in it.
+    /// Fails if no response arrives within `patience`, or if it cannot be decoded. The caller must check the error codes in the response.
     pub async fn call<R: Request>(&mut self, request: &R, patience: Duration) -> Result<R::Response, ClientError> {
-        assert!(self.due.is_empty(), "a call waits for its own answer only");
+        assert!(self.due.is_empty(), "call() requires that no other request is in flight");
         self.send(request).await?;
         self.receive::<R>(patience).await
     }
 
-    /// Sends a request whose answer [`Connection::receive`] takes later.
+    /// Sends a request without waiting. Use [`Connection::receive`] to get the response.
     ///
     /// # Errors
-    /// If it could not be sent.
+    /// Fails if the request cannot be sent.
     pub async fn send<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
         self.renew().await?;
         self.send_at(self.version(R::API)?, request, true).await
     }
 
-    /// Sends a request that gets no answer: Produce without acknowledgements.
+    /// Sends a request that has no response, which is Produce with `acks=0`.
     ///
     /// # Errors
-    /// If it could not be sent.
+    /// Fails if the request cannot be sent.
     pub async fn send_unanswered<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
         self.renew().await?;
         self.send_at(self.version(R::API)?, request, false).await
@@ -310,7 +314,8 @@ impl Connection {
         self.next_id = id.wrapping_add(1);
         let chunks = frame::encode_request(version, id, Some(CLIENT_ID), request)
             .map_err(|source| ClientError::Encode { broker: self.broker.clone(), source })?;
-        // Unusable until the whole frame is written: the caller may drop this future half way.
+
+        // Mark the connection unusable until the whole frame is written, because the caller may drop this future midway.
         let was_usable = std::mem::replace(&mut self.usable, false);
         write_all(&mut self.stream, &chunks)
             .await
@@ -322,10 +327,10 @@ impl Connection {
         Ok(())
     }
 
-    /// Waits for the answer to the oldest request under way, which must be an `R`.
+    /// Waits for the response to the oldest in-flight request, which must be an `R`.
     ///
     /// # Errors
-    /// If no answer came within `patience`, or it cannot be read. The caller checks the error codes in it.
+    /// Fails if no response arrives within `patience`, or if it cannot be decoded. The caller must check the error codes in the response.
     pub async fn receive<R: Request>(&mut self, patience: Duration) -> Result<R::Response, ClientError> {
         let version = self.version(R::API)?;
         let frame = self.frame(R::API, patience).await?;
@@ -349,7 +354,7 @@ impl Connection {
     }
 
     fn decode<M: crate::protocol::wire::Response>(&mut self, frame: Bytes, version: i16) -> Result<M, ClientError> {
-        let expected = self.due.pop_front().expect("an answer is taken for each request that gets one");
+        let expected = self.due.pop_front().expect("a request is in flight");
         let decoded = frame::decode_response(frame, version);
         let (got, message) = decoded.map_err(|source| {
             self.usable = false;
@@ -362,34 +367,34 @@ impl Connection {
         Ok(message)
     }
 
-    /// Returns the stream and the version of an API, for loads that write frames. No request may be under way.
+    /// Returns the raw stream and the negotiated version of an API, for benchmarks that write their own frames. No request may be in flight.
     ///
-    /// Such a load ends with its session: it does not sign in again.
+    /// The raw stream does not re-authenticate, so it stops working when the SASL session expires.
     ///
     /// # Errors
-    /// If there is no version in common.
+    /// Fails if the client and the broker have no version in common.
     pub fn into_stream<R: Message>(self) -> Result<(Stream, i16), ClientError> {
-        assert!(self.due.is_empty(), "the stream is given away between requests");
+        assert!(self.due.is_empty(), "into_stream() requires that no request is in flight");
         let version = self.version(R::API)?;
         Ok((self.stream, version))
     }
 }
 
-/// Why no frame could be read.
+/// An error in reading a frame.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFrameError {
     /// The connection failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The bytes are no frame.
+    /// The bytes are not a valid frame.
     #[error(transparent)]
     Frame(#[from] frame::FrameError),
 }
 
-/// Reads one frame without its size, or `None` at the end of the stream. Uses the memory of `spare` if it is free.
+/// Reads one frame without its size field, or returns `None` at the end of the stream. Reuses the buffer of `spare` if nothing else references it.
 ///
 /// # Errors
-/// If the connection fails, or the size is invalid.
+/// Fails if the connection fails or the frame size is invalid.
 pub async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     spare: Option<Bytes>,
@@ -397,16 +402,17 @@ pub async fn read_frame(
     let mut front = [0; SIZE_BYTES];
     match stream.read(&mut front).await {
         Ok(0) => return Ok(None),
-        // To TLS, an end without its farewell is an error. Between two frames nothing is cut off.
+        // TLS reports a close without `close_notify` as an error. It is harmless between frames, where no data is truncated.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         got => stream.read_exact(&mut front[got?..]).await.map(drop)?,
     }
+
     let size = frame::response_size(front)?;
     let mut frame = spare.and_then(|spare| spare.try_into_mut().ok()).unwrap_or_default();
     frame.clear();
     while frame.len() < size {
         let missing = size - frame.len();
-        // Reserves the announced size up to a bound; past it, at most as much again as has already come.
+        // Trust the announced size only up to `TRUSTED_BYTES`. Beyond that, at most double the bytes received so far.
         frame.reserve(missing.min(frame.len().max(TRUSTED_BYTES)));
         if stream.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
@@ -415,10 +421,10 @@ pub async fn read_frame(
     Ok(Some(frame.freeze()))
 }
 
-/// Takes a whole frame, without its size field, off the buffer's front, or returns how many bytes are missing at least.
+/// Removes one complete frame from the front of the buffer and returns it without its size field. If the frame is incomplete, returns the number of bytes to read next.
 ///
 /// # Errors
-/// If the size is invalid.
+/// Fails if the frame size is invalid.
 pub fn take_frame(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, frame::FrameError> {
     let Some(front) = buffer.first_chunk::<SIZE_BYTES>() else { return Ok(Err(SIZE_BYTES)) };
     let whole = SIZE_BYTES + frame::response_size(*front)?;

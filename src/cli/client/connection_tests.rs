@@ -10,14 +10,14 @@ use crate::protocol::messages::{MetadataRequest, MetadataResponse};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The end of a connection that plays the broker.
+/// The broker side of a test connection.
 struct Broker {
     stream: TcpStream,
 }
 
 impl Broker {
     async fn request(&mut self) -> (RequestHeader, Bytes) {
-        // A request is framed as a response is.
+        // Requests and responses use the same framing.
         let frame = read_frame(&mut self.stream, None).await.unwrap().unwrap();
         RequestHeader::decode(frame).unwrap()
     }
@@ -26,7 +26,7 @@ impl Broker {
         self.stream.write_all(bytes).await.unwrap();
     }
 
-    /// Answers ApiVersions: Metadata is spoken up to this version.
+    /// Responds to ApiVersions, advertising Metadata up to version `metadata`.
     async fn agree(&mut self, metadata: i16) {
         let (header, body) = self.request().await;
         assert_eq!((header.api, header.version), (ApiKey::ApiVersions, API_VERSIONS));
@@ -106,7 +106,7 @@ async fn a_broker_that_is_older_is_asked_in_its_own_versions() {
     let connection = with_broker(client, broker).await;
     assert_eq!(connection.version(ApiKey::Metadata).unwrap(), 1);
     let error = connection.version(ApiKey::Fetch).unwrap_err();
-    assert!(error.to_string().ends_with("speaks no version of Fetch, this client speaks 4-18"), "{error}");
+    assert!(error.to_string().ends_with("supports no version of Fetch, this client supports 4-18"), "{error}");
 }
 
 #[test]
@@ -146,7 +146,7 @@ async fn a_closed_connection_names_the_broker_and_what_was_asked() {
     };
     let error = with_broker(client, broker).await;
     assert!(error.is_retriable() && error.is_unreachable());
-    assert!(error.to_string().ends_with("closed the connection before it answered Metadata"), "{error}");
+    assert!(error.to_string().ends_with("closed the connection before responding to Metadata"), "{error}");
 }
 
 #[tokio::test]

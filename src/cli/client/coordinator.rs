@@ -9,13 +9,13 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::FindCoordinatorRequest;
 use crate::protocol::wire::Request;
 
-/// The first version of FindCoordinator that asks for several keys (KIP-699).
+/// The first version of FindCoordinator that supports multiple keys (KIP-699).
 const BATCHED_FROM: i16 = 4;
-/// What a coordinator answers while it starts or moves.
+/// The errors that a coordinator returns while it is loading or moving to another broker.
 const MOVING: [ErrorCode; 3] =
     [ErrorCode::NOT_COORDINATOR, ErrorCode::COORDINATOR_NOT_AVAILABLE, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS];
 
-/// What is coordinated, by its number in the protocol.
+/// The key type of a FindCoordinator request, with its wire value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyType {
     Group = 0,
@@ -23,18 +23,18 @@ pub(super) enum KeyType {
 }
 
 impl Client {
-    /// Returns the broker that coordinates a group. Waits while the coordinator starts or moves.
+    /// Returns the id of the broker that coordinates a group. Retries while the coordinator is loading or moving.
     ///
     /// # Errors
-    /// If no answer came, or there is no coordinator within the client's timeout.
+    /// Fails if no response arrives, or if no coordinator is available within the client's timeout.
     pub async fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
         self.find_coordinator(KeyType::Group, group).await
     }
 
-    /// Asks a group's coordinator, and asks again while `code` says that it starts or moves. `coordinator` follows it.
+    /// Sends a request to a group's coordinator, and retries while the error extracted by `code` shows that the coordinator is loading or moving. Updates `coordinator` when the coordinator moves.
     ///
     /// # Errors
-    /// If no answer came. After the client's timeout, the last answer is returned as it is.
+    /// Fails if no response arrives. Once the client's timeout has expired, returns the last response even if it contains an error.
     pub(in crate::cli) async fn ask_coordinator<R: Request>(
         &mut self,
         group: &str,
@@ -61,6 +61,7 @@ impl Client {
         } else {
             request.key = key.into();
         }
+
         let deadline = Instant::now() + self.timeout();
         loop {
             let response = self.ask(&request).await?;
@@ -78,11 +79,12 @@ impl Client {
                 let what = format!("FindCoordinator of {kind} {key}");
                 return Err(self.any().await?.refused(&what, code, message.as_deref()));
             }
+
             if !self.brokers().contains_key(&node) {
                 self.metadata(Some(&[]), false).await?;
             }
             if !self.brokers().contains_key(&node) && Instant::now() < deadline {
-                // The broker has just gone, and another one takes over.
+                // The coordinator's broker has just gone offline. Wait for another broker to take over.
                 sleep(RETRY_PAUSE).await;
                 continue;
             }

@@ -14,7 +14,7 @@ use crate::protocol::messages::{
     ApiVersionsResponse, FindCoordinatorResponse, MetadataResponse, OffsetDeleteRequest, OffsetDeleteResponse,
 };
 
-/// Plays brokers 1 and 2 on one connection. It names broker 1 as coordinator once, and then broker 2.
+/// Serves one connection as a mock broker in a cluster of brokers 1 and 2. FindCoordinator returns broker 1 the first time, and broker 2 after that.
 async fn play(mut stream: TcpStream, address: SocketAddr, codes: Vec<ErrorCode>) {
     let (mut codes, mut named) = (codes.into_iter(), 0);
     while let Ok(Some(frame)) = read_frame(&mut stream, None).await {
@@ -46,7 +46,7 @@ async fn play(mut stream: TcpStream, address: SocketAddr, codes: Vec<ErrorCode>)
                 encode_response(version, id, &FindCoordinatorResponse { node_id: named, ..Default::default() })
             }
             _ => {
-                let error_code = codes.next().expect("a request too many");
+                let error_code = codes.next().expect("no more requests than expected");
                 encode_response(version, id, &OffsetDeleteResponse { error_code, ..Default::default() })
             }
         };

@@ -1,4 +1,4 @@
-//! What a client shows to brokers, and what its user is told when a broker does not take it.
+//! Client credentials, and the error hints shown when a broker rejects them.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,12 +11,12 @@ use crate::config::{Mechanism, lenient};
 use crate::protocol::api::ApiKey;
 use crate::security::tls_error;
 
-/// How a client gets into a cluster. The default has neither TLS nor a login.
+/// The TLS and SASL settings of a client. The default uses neither.
 #[derive(Clone, Default)]
 pub struct Credentials {
-    /// Whom it trusts, and its own certificate if it has one.
+    /// The TLS configuration: the trusted CAs and an optional client certificate.
     pub tls: Option<Arc<ClientConfig>>,
-    /// How it signs in.
+    /// The SASL credentials.
     pub login: Option<Login>,
 }
 
@@ -27,44 +27,44 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// A SASL login.
+/// The credentials for SASL authentication.
 #[derive(Clone)]
 pub struct Login {
-    /// The mechanism.
+    /// The SASL mechanism.
     pub mechanism: Mechanism,
-    /// The user; empty with a token.
+    /// The user name. Empty for token authentication.
     pub user: String,
-    /// The password, or the token.
+    /// The password or token.
     pub secret: String,
-    /// Where another program puts a new token before the old one expires.
+    /// A file to which another program writes a new token before the old one expires.
     pub token_file: Option<PathBuf>,
 }
 
 impl Login {
-    /// The newest token. A pipe can be read only once, and a file may be empty while it is written.
+    /// Returns the current token from the token file. Falls back to the initial token if the file is a pipe, which can be read only once, or cannot be read, for example because it is empty while being rewritten.
     pub(super) fn token(&self) -> String {
         let newest = self.token_file.as_deref().filter(|file| file.is_file()).and_then(|file| read_secret(file).ok());
         newest.as_ref().unwrap_or(&self.secret).trim().to_owned()
     }
 }
 
-/// Reads a password or a token. As for a broker, the line end does not belong to it.
+/// Reads a password or token from a file. The trailing newline is stripped, as the broker does for its own secrets.
 ///
 /// # Errors
-/// Why the file cannot be used, without any of its content.
+/// Fails if the file cannot be used. The message never includes the file's content.
 pub fn read_secret(file: &Path) -> Result<String, String> {
     let bytes = std::fs::read(file).map_err(|error| match file.to_string_lossy().starts_with("env:") {
-        // What follows may be the password itself.
-        true => "a file is wanted, not env:NAME: name one, or set OTTLA_PASSWORD".to_owned(),
+        // Do not echo the argument: the text after `env:` may be the password itself.
+        true => "expected a file, not env:NAME: pass a file path, or set OTTLA_PASSWORD".to_owned(),
         false => format!("{}: {error}", file.display()),
     })?;
     secret(&bytes).map_err(|why| format!("{} {why}", file.display()))
 }
 
-/// As [`read_secret`], from a file's bytes.
+/// Parses a password or token from the bytes of a file, like [`read_secret`].
 ///
 /// # Errors
-/// The end of a sentence about the file.
+/// Returns a phrase such as "is empty", to be appended to the file name.
 pub fn secret(bytes: &[u8]) -> Result<String, &'static str> {
     match lenient::decode(bytes).map_err(|_| "is not UTF-8")?.trim_end_matches(['\r', '\n']) {
         "" => Err("is empty"),
@@ -73,7 +73,7 @@ pub fn secret(bytes: &[u8]) -> Result<String, &'static str> {
     }
 }
 
-/// Makes a failure of TLS final, and says what to do about it. Other errors pass.
+/// Converts a TLS failure into a non-retriable error with advice on how to fix it. Other errors are returned unchanged.
 pub(super) fn refusal_of_tls(error: ClientError) -> ClientError {
     use CertificateError::{
         BadSignature, ExpiredContext, NotValidForName, NotValidForNameContext, NotValidYetContext, UnknownIssuer,
@@ -81,40 +81,41 @@ pub(super) fn refusal_of_tls(error: ClientError) -> ClientError {
     let (ClientError::Io { broker, source } | ClientError::Handshake { broker, source }) = &error else { return error };
     let Some(cause) = tls_error::cause(source) else { return error };
     let (what, why) = (format!("TLS with broker {broker}"), tls_error::explain(cause));
+
     let advice = match cause {
-        // These name their fix.
+        // The messages of these errors already include the fix.
         rustls::Error::InvalidCertificate(CertificateError::Other(_)) => return ClientError::Denied { what, why },
         rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
-            "name the authority that has signed the broker's certificate with --tls-ca FILE"
+            "pass the CA that signed the broker's certificate with --tls-ca FILE"
         }
         rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
-            "use a name that the broker's certificate has, or make one for this name with `ottla cluster certs`"
+            "use a host name that is in the broker's certificate, or issue one for this name with `ottla cluster certs`"
         }
         rustls::Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. }) => {
             "check this machine's clock, or give the broker a new certificate"
         }
         rustls::Error::InvalidCertificate(_) => "give the broker a new certificate",
         rustls::Error::AlertReceived(AlertDescription::HandshakeFailure) => {
-            "the broker may want a certificate (--cert FILE --tls-key FILE), or its own has an unsupported key, such as P-521"
+            "the broker may require a client certificate (--cert FILE --tls-key FILE), or the broker's certificate has an unsupported key type, such as P-521"
         }
         rustls::Error::AlertReceived(_) => {
-            "the broker may want a valid certificate of an authority that it trusts: --cert FILE --tls-key FILE"
+            "the broker may require a valid client certificate from a CA that it trusts: --cert FILE --tls-key FILE"
         }
-        _ => "if this port has no TLS, give --security-protocol PLAINTEXT or SASL_PLAINTEXT",
+        _ => "if this port does not use TLS, pass --security-protocol PLAINTEXT or SASL_PLAINTEXT",
     };
     ClientError::Denied { what, why: format!("{why}; {advice}") }
 }
 
 impl Credentials {
-    /// Adds what may be missing to an error of the first contact. A broker closes such a connection without a word.
+    /// Adds a hint about possibly missing credentials to an error from a connection's first requests. A broker closes such a connection without returning an error.
     pub(super) fn hinted(&self, error: ClientError, api: ApiKey) -> ClientError {
         let is_cut_off =
             matches!(error, ClientError::Closed { .. } | ClientError::Io { .. } | ClientError::Frame { .. });
         let hint = match (api, &self.tls, &self.login) {
             _ if !is_cut_off => return error,
-            (ApiKey::ApiVersions, None, _) => "if this port has TLS, give --tls-ca FILE, or a profile",
-            (ApiKey::ApiVersions, Some(_), _) => "if this port wants a certificate, give --cert FILE --tls-key FILE",
-            (_, _, None) => "if this port wants a login, give --user NAME --password-file FILE, or a profile",
+            (ApiKey::ApiVersions, None, _) => "if this port uses TLS, pass --tls-ca FILE, or a profile",
+            (ApiKey::ApiVersions, Some(_), _) => "if this port requires a certificate, pass --cert FILE --tls-key FILE",
+            (_, _, None) => "if this port requires SASL, pass --user NAME --password-file FILE, or a profile",
             (_, _, Some(_)) => return error,
         };
         ClientError::Hinted { error: Box::new(error), hint }

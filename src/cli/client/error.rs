@@ -1,4 +1,4 @@
-//! Errors between this program and a broker. Their messages name the broker and the request.
+//! The errors of the CLI's Kafka client. Their messages identify the broker and the request.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::{FrameError, Malformed};
 use crate::protocol::primitive::EncodeError;
 
-/// Why a request has no usable answer.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The connection could not be opened.
@@ -17,54 +17,54 @@ pub enum ClientError {
     Connect {
         /// The broker's address.
         broker: String,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The connection ended, or stayed silent, before TLS had begun.
+    /// The connection closed or timed out during the TLS handshake.
     #[error(
-        "no TLS with broker {broker}: {source}; if this port has no TLS, give --security-protocol PLAINTEXT or SASL_PLAINTEXT"
+        "TLS handshake with broker {broker} failed: {source}; if this port does not use TLS, pass --security-protocol PLAINTEXT or SASL_PLAINTEXT"
     )]
     Handshake {
         /// The broker's address.
         broker: String,
-        /// What went wrong.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// One side does not take the other's certificate or login. Trying again would not help.
+    /// One side rejected the other's certificate or credentials. This error is not retriable.
     #[error("{what} failed: {why}")]
     Denied {
-        /// What was tried, and with which broker.
+        /// The operation that failed, including the broker's address.
         what: String,
-        /// Why it failed, and what to do.
+        /// The cause and the suggested fix.
         why: String,
     },
-    /// An error that may come from a missing flag.
+    /// An error that may be caused by a missing flag.
     #[error("{error}; {hint}")]
     Hinted {
-        /// The error.
+        /// The underlying error.
         error: Box<ClientError>,
-        /// What to try.
+        /// The suggested fix.
         hint: &'static str,
     },
-    /// None of the given addresses led to a broker.
-    #[error("no broker answers: {}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    /// None of the bootstrap brokers was reachable.
+    #[error("no broker is reachable: {}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     NoBroker(Vec<ClientError>),
-    /// The broker took too long.
-    #[error("broker {broker} did not answer {api} within {} s", .after.as_secs_f64())]
+    /// The request timed out.
+    #[error("broker {broker} did not respond to {api} within {} s", .after.as_secs_f64())]
     Timeout {
         /// The broker's address.
         broker: String,
-        /// What was asked.
+        /// The API of the request.
         api: ApiKey,
         /// How long the client waited.
         after: Duration,
     },
-    /// The connection ended before the answer.
-    #[error("broker {broker} closed the connection before it answered {api}")]
+    /// The connection closed before the response arrived.
+    #[error("broker {broker} closed the connection before responding to {api}")]
     Closed {
         /// The broker's address.
         broker: String,
-        /// What was asked.
+        /// The API of the request.
         api: ApiKey,
     },
     /// The connection failed.
@@ -72,97 +72,97 @@ pub enum ClientError {
     Io {
         /// The broker's address.
         broker: String,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// What came back is no frame of the Kafka protocol.
+    /// The response is not a Kafka protocol frame.
     #[error("{broker} does not seem to speak the Kafka protocol: {source}")]
     Frame {
         /// The broker's address.
         broker: String,
-        /// What is wrong with the frame.
+        /// The framing error.
         source: FrameError,
     },
-    /// The answer cannot be decoded.
-    #[error("the answer of broker {broker} cannot be read: {source}")]
+    /// The response cannot be decoded.
+    #[error("cannot decode the response from broker {broker}: {source}")]
     Malformed {
         /// The broker's address.
         broker: String,
-        /// What is wrong with it.
+        /// The decoding error.
         source: Malformed,
     },
-    /// The answer belongs to another request.
-    #[error("broker {broker} answered request {got} when {expected} was due")]
+    /// The response belongs to a different request.
+    #[error("broker {broker} responded to request {got}, but request {expected} was expected")]
     OutOfOrder {
         /// The broker's address.
         broker: String,
-        /// The correlation id that was due.
+        /// The expected correlation id.
         expected: i32,
-        /// The correlation id that came.
+        /// The correlation id in the response.
         got: i32,
     },
-    /// The request cannot be encoded in the version that both sides speak.
+    /// The request cannot be encoded in the negotiated version.
     #[error("broker {broker}: {source}")]
     Encode {
         /// The broker's address.
         broker: String,
-        /// What cannot be encoded.
+        /// The encoding error.
         source: EncodeError,
     },
-    /// The broker lacks the API, or both sides have no version of it in common.
-    #[error("broker {broker} {} of {api}, this client speaks {}-{}", spoken(.theirs), .api.spec().versions.start(), .api.spec().versions.end())]
+    /// The broker does not support the API, or has no version of it in common with the client.
+    #[error("broker {broker} {} of {api}, this client supports {}-{}", spoken(.theirs), .api.spec().versions.start(), .api.spec().versions.end())]
     Version {
         /// The broker's address.
         broker: String,
-        /// The API.
+        /// The API of the request.
         api: ApiKey,
-        /// First and last version of the broker, if it has the API.
+        /// The broker's minimum and maximum version, if it supports the API.
         theirs: Option<(i16, i16)>,
     },
-    /// The broker answered with an error.
+    /// The broker returned an error code.
     #[error("{}: {code}{}", shown(.what), shown(&with_reason(.code, .message.as_deref())))]
     Refused {
-        /// What was asked, and of which broker.
+        /// A description of the request, possibly including the broker's address.
         what: String,
-        /// The broker's error.
+        /// The error code that the broker returned.
         code: ErrorCode,
         /// The broker's message, if any.
         message: Option<String>,
     },
-    /// The broker's answer lacks what was asked for.
-    #[error("broker {broker} left {what} out of its answer to {api}")]
+    /// The response omits a requested item.
+    #[error("broker {broker} omitted {what} from its {api} response")]
     Missing {
         /// The broker's address.
         broker: String,
-        /// The API.
+        /// The API of the request.
         api: ApiKey,
-        /// What is missing.
+        /// A description of the missing item.
         what: String,
     },
-    /// The topic has fewer partitions.
+    /// The partition does not exist in the topic.
     #[error("topic {topic} has no partition {partition}: it has {count}")]
     NoPartition {
-        /// The topic.
+        /// The topic name.
         topic: String,
-        /// The partition asked for.
+        /// The requested partition.
         partition: i32,
-        /// How many there are.
+        /// The number of partitions in the topic.
         count: usize,
     },
     /// The partition has no leader at the moment.
     #[error("partition {partition} of topic {topic} has no leader")]
     NoLeader {
-        /// The topic.
+        /// The topic name.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: i32,
     },
 }
 
 fn spoken(range: &Option<(i16, i16)>) -> String {
     match range {
-        Some((first, last)) => format!("speaks versions {first}-{last}"),
-        None => "speaks no version".to_owned(),
+        Some((first, last)) => format!("supports versions {first}-{last}"),
+        None => "supports no version".to_owned(),
     }
 }
 
@@ -174,16 +174,16 @@ fn with_reason(code: &ErrorCode, message: Option<&str>) -> String {
 }
 
 impl ClientError {
-    /// Makes an error of a broker's code, if that is one.
+    /// Converts a broker's error code into a `Result`.
     ///
     /// # Errors
-    /// The refusal of `what`.
+    /// Returns [`ClientError::Refused`] for the operation `what` if `code` is an error.
     pub fn check(what: &str, code: ErrorCode, message: Option<&str>) -> Result<(), Self> {
         let refused = || Self::Refused { what: what.to_owned(), code, message: message.map(ToOwned::to_owned) };
         if code.is_error() { Err(refused()) } else { Ok(()) }
     }
 
-    /// Returns the broker's error code, if the broker refused the request.
+    /// Returns the error code if the broker rejected the request.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
@@ -192,7 +192,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the same request may succeed later, perhaps at another broker.
+    /// Returns whether the same request may succeed later, possibly on another broker.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -216,7 +216,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the broker was not reached or did not answer: it may have carried out the request or not.
+    /// Returns whether the broker was unreachable or did not respond. In that case the request may or may not have been applied.
     #[must_use]
     pub fn is_unreachable(&self) -> bool {
         !matches!(self, Self::Refused { .. }) && self.is_retriable()

@@ -1,4 +1,4 @@
-//! Requests that only the leaders of partitions answer: each leader gets one, and the answers are put together.
+//! Requests that must go to partition leaders. Each leader gets one request, and the responses are merged.
 
 use std::collections::BTreeMap;
 
@@ -9,31 +9,31 @@ use crate::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsT
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::messages::{FetchRequest, ListOffsetsRequest};
 
-/// The position that ListOffsets looks for.
+/// The position to look up with ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The first offset that is still there.
+    /// The log start offset.
     Start,
-    /// The offset behind the last record that is committed.
+    /// The offset after the last committed record.
     End,
-    /// The first record of this time or later, in milliseconds since the epoch.
+    /// The first record at or after a timestamp, in milliseconds since the epoch.
     Time(i64),
 }
 
-/// What ListOffsets found in one partition.
+/// The ListOffsets result for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// The offset; -1 where no record is that late.
+    /// The offset, or -1 if no record is at or after the requested timestamp.
     pub offset: i64,
-    /// The time of the record, or -1.
+    /// The record's timestamp, or -1.
     pub timestamp: i64,
 }
 
 impl Client {
-    /// Finds an offset in each of the given partitions of a topic.
+    /// Looks up an offset in each of the given partitions of a topic.
     ///
     /// # Errors
-    /// If a partition has no leader, or a leader does not answer or refuses.
+    /// Fails if a partition has no leader, or if a leader does not respond or returns an error.
     pub async fn list_offsets(
         &mut self,
         topic: &MetadataResponseTopic,
@@ -69,6 +69,7 @@ impl Client {
             topics: vec![ListOffsetsTopic { name: name.clone(), partitions: partitions.iter().map(wanted).collect() }],
             ..ListOffsetsRequest::default()
         };
+
         let timeout = self.timeout();
         let connection = self.broker(leader).await?;
         let response = connection.call(&request, timeout).await?;
@@ -80,6 +81,7 @@ impl Client {
             }
             found.insert(index, Found { offset: partition.offset, timestamp: partition.timestamp });
         }
+
         match partitions.iter().find(|index| !found.contains_key(index)) {
             None => Ok(()),
             Some(index) => Err(ClientError::Missing {
@@ -91,7 +93,7 @@ impl Client {
     }
 }
 
-/// Returns a Fetch of a topic's partitions, each from its offset on. It waits for nothing, and reads uncommitted.
+/// Builds a Fetch request for the given partitions and offsets of a topic. The request does not wait for data, and uses `read_uncommitted`.
 pub(in crate::cli) fn fetch_request(
     topic: &MetadataResponseTopic,
     offsets: impl Iterator<Item = (i32, i64)>,
@@ -109,10 +111,10 @@ pub(in crate::cli) fn fetch_request(
     FetchRequest { max_bytes, topics, ..FetchRequest::default() }
 }
 
-/// Groups the given partitions of a topic by the brokers that lead them.
+/// Groups the given partitions of a topic by leader.
 ///
 /// # Errors
-/// If the topic does not have one of them.
+/// Fails if one of the partitions does not exist.
 pub fn group_by_leader(
     topic: &MetadataResponseTopic,
     partitions: &[i32],

@@ -1,7 +1,6 @@
-//! A small Kafka client for the operator's subcommands. It sends each request to the broker that can answer it.
+//! A small Kafka client for the CLI subcommands. It routes each request to the broker that can handle it.
 //!
-//! It works with any broker that speaks the Kafka protocol, for one caller at a time. Only look-ups of topics and
-//! coordinators, and requests to coordinators, are retried. A lost connection is opened again for the next request.
+//! The client works with any broker that speaks the Kafka protocol, and serves one caller at a time. It retries only topic lookups, coordinator lookups and requests to coordinators. A lost connection is reopened for the next request.
 
 mod batches;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Asks a broker for what it remembers of its last hour.
+//! Fetches a broker's metrics history for the last hour.
 
 use serde::de::DeserializeOwned;
 
@@ -8,22 +8,22 @@ use crate::metrics::report::{LAG_KEY, LagSample, REPORT_KEY, Report};
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs::DescribeConfigsResource;
 
-/// DescribeConfigs' number for brokers.
+/// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
 
 impl Client {
-    /// Returns a broker's report; `None` from an older broker, or from Kafka.
+    /// Returns a broker's metrics report, or `None` if the broker is an older Ottla version or Apache Kafka.
     ///
     /// # Errors
-    /// If the broker does not answer, or refuses: the client needs DescribeConfigs on the cluster.
+    /// Fails if the broker does not respond or returns an error. The client needs the DescribeConfigs permission on the cluster.
     pub async fn report(&mut self, broker: i32) -> Result<Option<Report>, ClientError> {
         self.remembered(broker, REPORT_KEY).await
     }
 
-    /// Returns a group's lag while that broker coordinated it.
+    /// Returns the lag samples that a broker recorded while it was the group's coordinator.
     ///
     /// # Errors
-    /// As [`Client::report`].
+    /// Fails under the same conditions as [`Client::report`].
     pub async fn lag_history(&mut self, broker: i32, group: &str) -> Result<Vec<LagSample>, ClientError> {
         Ok(self.remembered(broker, &format!("{LAG_KEY}{group}")).await?.unwrap_or_default())
     }
@@ -35,9 +35,10 @@ impl Client {
             configuration_keys: Some(vec![key.into()]),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+
         let mut json = String::new();
         for result in self.ask_broker(broker, &request).await?.results {
-            let what = format!("asking broker {broker} about its last hour");
+            let what = format!("fetching the metrics history of broker {broker}");
             ClientError::check(&what, result.error_code, result.error_message.as_deref())?;
             json.extend(result.configs.iter().filter(|it| *it.name == *key).filter_map(|it| it.value.as_deref()));
         }

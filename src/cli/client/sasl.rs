@@ -1,23 +1,23 @@
-//! A client's end of a SASL exchange, without the connection.
+//! The client side of a SASL exchange, as a state machine without I/O.
 
 use super::credentials::Login;
 use crate::config::Mechanism;
 use crate::machine::access::ScramHash;
 use crate::security::scram;
 
-/// What the client waits for.
+/// The state of a SASL exchange, named after the broker message that the client expects next.
 pub(super) enum Exchange {
-    /// The broker's consent, which has no words.
+    /// Expects an empty response, which means success.
     Consent,
-    /// The broker's refusal of a token, after it has said why.
+    /// Expects the broker to reject the token, after it has sent the error details.
     Refusal,
     Challenge(scram::Client),
-    /// This proof that the broker knows the user.
+    /// Expects this SCRAM server signature, which proves that the broker knows the user's credentials.
     Proof(String),
 }
 
 impl Exchange {
-    /// Returns the exchange and its first message.
+    /// Starts an exchange. Returns its state and the first message to send.
     pub(super) fn begin(login: &Login) -> (Self, String) {
         let hash = match login.mechanism {
             Mechanism::Plain => return (Self::Consent, format!("\0{}\0{}", login.user, login.secret)),
@@ -30,15 +30,15 @@ impl Exchange {
         (Self::Challenge(client), first)
     }
 
-    /// Takes the broker's message. Returns the exchange and its next message, or `None` if the client has signed in.
+    /// Handles a message from the broker. Returns the next state and the message to send, or `None` if authentication has succeeded.
     pub(super) fn step(self, login: &Login, said: &[u8]) -> Result<Option<(Self, String)>, &'static str> {
         match self {
-            // RFC 7628: the client acknowledges the reason, and is refused then.
+            // RFC 7628: the client acknowledges the error details, and the broker then fails the exchange.
             Self::Consent if login.mechanism == Mechanism::OauthBearer && !said.is_empty() => {
                 Ok(Some((Self::Refusal, "\x01".to_owned())))
             }
             Self::Consent => Ok(None),
-            Self::Refusal => Err("the broker does not take the token"),
+            Self::Refusal => Err("the broker rejected the token"),
             Self::Challenge(client) => {
                 let answer = std::str::from_utf8(said).ok().and_then(|said| client.answer(&login.secret, said));
                 let (answer, proof) = answer.ok_or("the broker's SCRAM challenge is malformed, or too weak")?;

@@ -1,4 +1,4 @@
-//! The bytes to and from a broker, with TLS or without. What is written must be flushed.
+//! A byte stream to a broker, with or without TLS. Writers must flush the stream.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -13,20 +13,20 @@ use tokio_rustls::client::TlsStream;
 
 use crate::security::tls::server_name;
 
-/// rustls reads 4 KiB at a time: without a buffer before it, each is a system call.
+/// The size of the read buffer below TLS. rustls reads 4 KiB at a time, and each read would otherwise be a system call.
 const READ_BYTES: usize = 64 << 10;
 
-/// A connection's bytes. The socket is not hidden, so that a load can take it out of its runtime.
+/// The byte stream of a connection. The socket is exposed so that a benchmark can detach it from the tokio runtime.
 #[derive(Debug)]
 pub enum Stream {
-    /// Without TLS.
+    /// A plaintext connection.
     Plain(TcpStream),
-    /// With TLS.
+    /// A TLS connection.
     Tls(Box<TlsStream<BufReader<TcpStream>>>),
 }
 
 impl Stream {
-    /// Begins TLS with a broker, which has to have a certificate for the host of `host:port`.
+    /// Performs the TLS handshake. The broker's certificate must be valid for the host in `address`.
     pub(super) async fn tls(config: Arc<ClientConfig>, address: &str, socket: TcpStream) -> io::Result<Self> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = server_name(host).map_err(io::Error::other)?;

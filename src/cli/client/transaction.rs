@@ -1,4 +1,4 @@
-//! Talks to the coordinator of a transactional id: as an operator, or as its producer in either protocol (KIP-890).
+//! Requests to a transaction coordinator, sent either as an admin client or as a producer using transactions V1 or V2 (KIP-890).
 
 use std::collections::BTreeSet;
 
@@ -19,12 +19,12 @@ use crate::protocol::messages::{
 use crate::protocol::value::Text;
 use crate::protocol::wire::Request;
 
-/// The last versions for a producer of V1: a broker takes later ones for V2, or for another broker's.
+/// The maximum API versions for a transactions V1 producer. A broker treats later versions as V2 requests or as inter-broker requests.
 const V1_UPTO: &[(ApiKey, i16)] = &[(ApiKey::Produce, 11), (ApiKey::AddPartitionsToTxn, 3), (ApiKey::EndTxn, 4)];
-/// The pause while markers are on their way. The Java client's is as long.
+/// The retry delay while transaction markers are being written. The Java client uses the same delay.
 const MARKERS_PAUSE: Duration = Duration::from_millis(20);
 
-/// The coordinator of one transactional id, wherever it moves.
+/// A handle to the coordinator of one transactional id. It follows the coordinator when it moves to another broker.
 #[derive(Debug)]
 pub struct TransactionCoordinator {
     id: Text,
@@ -32,22 +32,22 @@ pub struct TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
-    /// The first request looks the broker up.
+    /// Creates a handle for a transactional id. The coordinator is looked up on the first request.
     #[must_use]
     pub fn of(id: &str) -> Self {
         Self { id: id.into(), broker: None }
     }
 
-    /// The broker that answered last.
+    /// Returns the last known coordinator broker.
     #[must_use]
     pub fn broker(&self) -> Option<i32> {
         self.broker
     }
 
-    /// Returns what the coordinator knows of the id.
+    /// Returns the state of the transactional id.
     ///
     /// # Errors
-    /// If it does not know the id, or does not answer within the client's timeout.
+    /// Fails if the coordinator does not know the id, or does not respond within the client's timeout.
     pub async fn describe(&mut self, client: &mut Client) -> Result<TransactionState, ClientError> {
         let request = DescribeTransactionsRequest { transactional_ids: vec![self.id.clone()] };
         let code = |response: &DescribeTransactionsResponse| {
@@ -56,10 +56,10 @@ impl TransactionCoordinator {
         Ok(self.ask(client, &request, code).await?.transaction_states.swap_remove(0))
     }
 
-    /// Fences the id's producer, and returns the next one once an ongoing transaction is aborted.
+    /// Fences the current producer of the transactional id. Returns the new producer id and epoch once any ongoing transaction is aborted.
     ///
     /// # Errors
-    /// If the coordinator refuses, or is not done within the client's timeout.
+    /// Fails if the coordinator returns an error, or does not finish within the client's timeout.
     pub async fn fence(&mut self, client: &mut Client, timeout_ms: i32) -> Result<ProducerIdentity, ClientError> {
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.clone()),
@@ -70,7 +70,7 @@ impl TransactionCoordinator {
         Ok(ProducerIdentity::new(response.producer_id, response.producer_epoch))
     }
 
-    /// Returns an answer in which `code` finds no error. Retries errors that may pass, until the client's timeout.
+    /// Sends a request and returns the response if `code` finds no error in it. Retries retriable errors until the client's timeout expires.
     async fn ask<R: Request>(
         &mut self,
         client: &mut Client,
@@ -109,21 +109,21 @@ impl TransactionCoordinator {
     }
 }
 
-/// The transactions of one producer that writes to one topic.
+/// Manages the transactions of one producer that writes to one topic.
 #[derive(Debug)]
 pub struct Transactor {
     coordinator: TransactionCoordinator,
     producer: ProducerIdentity,
     is_v2: bool,
-    /// The partitions of the present transaction.
+    /// The partitions in the current transaction.
     partitions: BTreeSet<i32>,
 }
 
 impl Transactor {
-    /// Becomes the producer of a transactional id. It speaks V2 if the cluster does and `may_use_v2` allows it.
+    /// Initializes a producer for a transactional id. Uses transactions V2 if the cluster supports it and `may_use_v2` is set.
     ///
     /// # Errors
-    /// If the coordinator refuses, or does not answer within the client's timeout.
+    /// Fails if the coordinator returns an error, or does not respond within the client's timeout.
     pub async fn start(
         client: &mut Client,
         id: &str,
@@ -139,22 +139,22 @@ impl Transactor {
         Ok(Self { coordinator, producer, is_v2, partitions: BTreeSet::new() })
     }
 
-    /// The transactional id.
+    /// Returns the transactional id.
     #[must_use]
     pub fn id(&self) -> &Text {
         &self.coordinator.id
     }
 
-    /// The id and epoch for the batches of the present transaction.
+    /// Returns the producer id and epoch for the batches of the current transaction.
     #[must_use]
     pub fn producer(&self) -> (i64, i16) {
         (self.producer.id.0, self.producer.epoch.0)
     }
 
-    /// Makes partitions part of the transaction, before batches go to them. Under V2 their leaders do that.
+    /// Adds partitions to the transaction. Call this before producing to them. With V2 no request is sent, because the partition leaders add the partitions.
     ///
     /// # Errors
-    /// As for [`Transactor::start`].
+    /// Fails if the coordinator returns an error, or does not respond within the client's timeout.
     pub async fn add(&mut self, client: &mut Client, topic: &str, mut partitions: Vec<i32>) -> Result<(), ClientError> {
         partitions.retain(|partition| self.partitions.insert(*partition));
         if self.is_v2 || partitions.is_empty() {
@@ -170,10 +170,10 @@ impl Transactor {
         self.coordinator.ask(client, &request, cause_of_refusal).await.map(drop)
     }
 
-    /// Commits or aborts. One without partitions has not begun for the coordinator, and needs no end.
+    /// Commits or aborts the transaction. Does nothing if the transaction has no partitions, because the coordinator has not started it.
     ///
     /// # Errors
-    /// As for [`Transactor::start`]. After an error that may pass, the outcome is unknown.
+    /// Fails if the coordinator returns an error, or does not respond within the client's timeout. After a retriable error, the outcome of the transaction is unknown.
     pub async fn end(&mut self, client: &mut Client, committed: bool) -> Result<(), ClientError> {
         if self.partitions.is_empty() {
             return Ok(());
@@ -188,7 +188,7 @@ impl Transactor {
         Ok(())
     }
 
-    /// Waits until the partitions have the last outcome, or for the client's timeout. The outcome stands either way.
+    /// Waits until the markers of the last transaction are written, or until the client's timeout expires. A timeout does not affect the transaction's outcome.
     pub async fn wait_for_markers(&mut self, client: &mut Client) {
         let until = Instant::now() + client.timeout();
         while Instant::now() < until
@@ -199,7 +199,7 @@ impl Transactor {
     }
 }
 
-/// The error of the partition for whose sake the others were not attempted.
+/// Returns the partition error that caused the request to fail, in preference to the `OPERATION_NOT_ATTEMPTED` of the other partitions.
 fn cause_of_refusal(response: &AddPartitionsToTxnResponse) -> ErrorCode {
     let partitions = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
     let errors = partitions.map(|partition| partition.partition_error_code).filter(|code| code.is_error());

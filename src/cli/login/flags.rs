@@ -1,4 +1,4 @@
-//! The flags for TLS and SASL, and what they make of a profile.
+//! The TLS and SASL flags, and how they combine with a profile into credentials.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,39 +9,39 @@ use crate::cli::value::{self, normalize_path};
 use crate::config::{Mechanism, Protocol};
 use crate::security::tls::profile_config;
 
-const HEADING: &str = "TLS and login";
-/// The variable with the password. clap does not read it: it would show it in the help.
+const HEADING: &str = "TLS and authentication";
+/// The environment variable that holds the password. It is not read through clap, which would show its value in `--help`.
 const PASSWORD: &str = "OTTLA_PASSWORD";
 const PROFILE: &str = "OTTLA_PROFILE";
 
-/// How a command gets into the cluster.
+/// The TLS and authentication flags of a command.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Login {
-    /// A Java or librdkafka client's properties, for what no flag says. Left out, the file that OTTLA_PROFILE names.
+    /// A Java or librdkafka client properties file. Flags override its settings. Defaults to the file in OTTLA_PROFILE.
     #[arg(long, value_name = "FILE", alias = "command-config", help_heading = HEADING)]
     profile: Option<PathBuf>,
-    /// Speak TLS, and trust the authorities in this PEM file instead of the system's.
+    /// Use TLS, and trust the CAs in this PEM file instead of the system's CAs.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     tls_ca: Option<PathBuf>,
-    /// Speak TLS, and show this certificate (PEM).
+    /// Use TLS, and present this client certificate (PEM).
     #[arg(long, value_name = "FILE", alias = "tls-cert", help_heading = HEADING)]
     cert: Option<PathBuf>,
     /// The certificate's private key (PEM).
     #[arg(long, value_name = "FILE", visible_alias = "key", help_heading = HEADING)]
     tls_key: Option<PathBuf>,
-    /// Sign in as this user.
+    /// Authenticate as this user.
     #[arg(long, value_name = "NAME", value_parser = value::user, help_heading = HEADING)]
     user: Option<String>,
-    /// A file with the user's password. Left out, the password is in OTTLA_PASSWORD, or in the profile.
+    /// A file with the user's password. If omitted, the password is read from OTTLA_PASSWORD or the profile.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     password_file: Option<PathBuf>,
-    /// Sign in with the token in this file, which is read again for each login.
+    /// Authenticate with the token in this file. The file is read again for each authentication.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     token_file: Option<PathBuf>,
     /// SCRAM-SHA-256 (the default), SCRAM-SHA-512, PLAIN or OAUTHBEARER.
     #[arg(long, value_parser = value::word(Mechanism::WORDS), help_heading = HEADING)]
     mechanism: Option<Mechanism>,
-    /// PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Left out, it follows from the other flags and the profile.
+    /// PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. If omitted, it is inferred from the other flags and the profile.
     #[arg(long, value_name = "PROTOCOL", value_parser = value::word(Protocol::WORDS), help_heading = HEADING)]
     security_protocol: Option<Protocol>,
 }
@@ -51,20 +51,20 @@ fn variable(name: &str) -> Option<String> {
 }
 
 impl Login {
-    /// Reads the profile; without one, it says nothing.
+    /// Reads the profile, or returns an empty profile if none is specified.
     pub(in crate::cli) fn profile(&self) -> Result<Profile, String> {
         let home = variable("HOME").map(PathBuf::from);
         let named = || variable(PROFILE).map(|path| normalize_path(Path::new(&path), home.as_deref()));
         self.profile.clone().or_else(named).map_or_else(|| Ok(Profile::default()), |file| Profile::read(&file))
     }
 
-    /// Returns `--user` as the user that a command asks about. It stays the login only if a password comes with it.
+    /// Returns `--user` as the user that the command operates on. The command also authenticates as that user only if a password is supplied for it.
     pub(in crate::cli) fn take_subject(&mut self, profile: &Profile) -> Option<String> {
         let has_password = self.password_file.is_some() || (variable(PASSWORD).is_some() && profile.user.is_none());
         if has_password { self.user.clone() } else { self.user.take() }
     }
 
-    /// Reads the files. `scheme` is the protocol that stands before the brokers' addresses.
+    /// Builds the credentials and reads the files they need. `scheme` is the protocol prefix of the broker addresses.
     pub(in crate::cli) fn credentials(
         &self,
         profile: &Profile,
@@ -73,20 +73,21 @@ impl Login {
         let (has_tls, has_sasl) = self.layers(profile, scheme);
         let tls = has_tls.then(|| self.tls(profile)).transpose()?;
         let login = has_sasl.then(|| self.sasl(profile, variable(PASSWORD))).transpose()?;
+
         let is_meant = self.security_protocol.or(scheme).or(profile.protocol) == Some(Protocol::SaslPlaintext);
         match login.as_ref().map(|login| login.mechanism) {
             Some(open @ (Mechanism::Plain | Mechanism::OauthBearer)) if !has_tls && !is_meant => Err(format!(
-                "{} would send its secret unencrypted: give --tls-ca FILE, or --security-protocol SASL_SSL, or \
-                 SASL_PLAINTEXT if that is meant",
+                "{} would send its secret unencrypted: pass --tls-ca FILE or --security-protocol SASL_SSL, or \
+                 SASL_PLAINTEXT if this is intended",
                 open.name()
             )),
             _ => Ok(Credentials { tls, login }),
         }
     }
 
-    /// Returns the passwords and tokens that the flags, the environment and the profile lead to.
+    /// Returns all passwords and tokens provided by the flags, the environment and the profile.
     pub(in crate::cli) fn secrets(&self) -> Vec<String> {
-        // A pipe can be read only once.
+        // Read only regular files, because a pipe can be read only once.
         let profile = self.profile.as_ref().is_none_or(|it| it.is_file()).then(|| self.profile().ok());
         let Profile { password, token_file, .. } = profile.flatten().unwrap_or_default();
         let files =
@@ -94,7 +95,7 @@ impl Login {
         files.flat_map(|file| read_secret(file)).chain(variable(PASSWORD)).chain(password).collect()
     }
 
-    /// Whether there is TLS, and whether there is a login. Only `--security-protocol` takes either away.
+    /// Returns whether to use TLS and whether to use SASL. Any flag, address prefix or profile can enable them, but only `--security-protocol` can disable them.
     fn layers(&self, profile: &Profile, scheme: Option<Protocol>) -> (bool, bool) {
         let of = |protocol: Protocol| (protocol.has_tls(), protocol.has_sasl());
         let any = |paths: [&Option<PathBuf>; 3]| paths.iter().any(|path| path.is_some());
@@ -104,6 +105,7 @@ impl Login {
             profile.user.is_some() || profile.mechanism.is_some(),
         );
         let (has_tls, has_sasl) = profile.protocol.map_or(implied, of);
+
         let (scheme_has_tls, scheme_has_sasl) = scheme.map(of).unwrap_or_default();
         let signs_in =
             self.user.is_some() || self.mechanism.is_some() || any([&self.password_file, &self.token_file, &None]);
@@ -134,21 +136,22 @@ impl Login {
         let mechanism = self.mechanism.or(by_token).or(of_profile).unwrap_or(Mechanism::ScramSha256);
         if mechanism == Mechanism::OauthBearer {
             let file = self.token_file.as_ref().or(profile.token_file.as_ref());
-            let file = file.ok_or("OAUTHBEARER needs --token-file FILE: this program fetches no tokens")?;
+            let file = file.ok_or("OAUTHBEARER needs --token-file FILE: ottla does not fetch tokens")?;
             let (secret, token_file) = (read_secret(file)?, Some(file.clone()));
             return Ok(client::Login { mechanism, user: String::new(), secret, token_file });
         }
+
         let user = self
             .user
             .clone()
             .or_else(|| profile.user.clone())
-            .ok_or("a login needs --user NAME, or --token-file FILE")?;
+            .ok_or("SASL authentication needs --user NAME or --token-file FILE")?;
         let of_profile = profile.password.clone().filter(|_| profile.user.as_ref().is_none_or(|own| *own == user));
         let secret = self.password_file.as_deref().map(read_secret).transpose()?.or(from_environment).or(of_profile);
         let secret = secret.ok_or_else(|| {
             format!(
-                "signing in as {user} needs a password: give --password-file FILE, or set {PASSWORD}. The user whom ACLs \
-                 and quotas are about is named with --principal"
+                "authenticating as {user} needs a password: pass --password-file FILE, or set {PASSWORD}. To specify the \
+                 user that ACLs or quotas apply to, use --principal"
             )
         })?;
         Ok(client::Login { mechanism, user, secret, token_file: None })

@@ -1,4 +1,4 @@
-//! How a command gets into a cluster: its flags, the environment and a profile, in this order.
+//! Resolves a command's TLS and SASL settings from its flags, the environment and a profile, in that order of precedence.
 
 mod flags;
 mod profile;

@@ -1,4 +1,4 @@
-//! What a Java or librdkafka client's properties say about the way into a cluster. Other keys are passed over.
+//! Reads the connection and security settings from a Java or librdkafka client properties file. Other keys are ignored.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use super::properties::{jaas_options, properties, unescaped};
 use crate::cli::value::{self, normalize_path};
 use crate::config::{Mechanism, Protocol, lenient};
 
-/// A profile. It has no `Debug`, for the sake of the password.
+/// The settings from a client properties file. This type does not implement `Debug`, because it holds a password.
 #[derive(Default)]
 pub(in crate::cli) struct Profile {
-    /// Addresses, as the file has them.
+    /// The bootstrap addresses, unparsed.
     pub(in crate::cli) brokers: Option<String>,
     pub(super) protocol: Option<Protocol>,
     pub(super) mechanism: Option<Mechanism>,
@@ -22,13 +22,14 @@ pub(in crate::cli) struct Profile {
     pub(super) key: Option<PathBuf>,
     /// Whether `ssl.endpoint.identification.algorithm` turns off the host name check.
     pub(super) skips_host_check: bool,
-    /// Why the authority, and why the certificate, cannot be used. A flag may replace them, so this is no error yet.
+    /// The reason why the profile's CA cannot be used. It is not an error yet, because a flag may override the CA.
     pub(super) unusable_ca: Option<String>,
+    /// The reason why the profile's certificate cannot be used. A flag may override the certificate too.
     pub(super) unusable_cert: Option<String>,
 }
 
 impl Profile {
-    /// Reads a file. No error quotes a value that may be a secret.
+    /// Reads a profile from a file. Errors never quote a value that may be a secret.
     pub(super) fn read(file: &Path) -> Result<Self, String> {
         let within = |why: String| format!("profile {}: {why}", file.display());
         let bytes = std::fs::read(file).map_err(|error| within(error.to_string()))?;
@@ -43,13 +44,15 @@ impl Profile {
             .keys()
             .any(|key| ["bootstrap.", "metadata.", "security.", "sasl.", "ssl."].iter().any(|it| key.starts_with(it)))
         {
-            return Err("it has no client properties, like bootstrap.servers or security.protocol".to_owned());
+            return Err("the file has no client properties, like bootstrap.servers or security.protocol".to_owned());
         }
+
         let jaas = jaas_options(&keys.java("sasl.jaas.config").unwrap_or_default());
         let mut jaas = jaas.ok_or("sasl.jaas.config: a quote is not closed, or an option has no value")?;
         let (ca, unusable_ca) = keys.store("truststore", "ssl.ca.location", "--tls-ca");
         let (cert, unusable_cert) = keys.store("keystore", "ssl.certificate.location", "--cert and --tls-key");
         let token_url = keys.java("sasl.oauthbearer.token.endpoint.url");
+
         Ok(Self {
             brokers: keys.java("bootstrap.servers").or_else(|| keys.java("metadata.broker.list")),
             protocol: keys.word("security.protocol", Protocol::WORDS)?,
@@ -64,7 +67,7 @@ impl Profile {
             key: keys.plain("ssl.key.location").map(|path| keys.path(&path)).or_else(|| cert.clone()),
             ca,
             cert,
-            // Java takes an empty value for that, and librdkafka "none".
+            // The host name check is disabled by an empty value in Java, and by "none" in librdkafka.
             skips_host_check: (keys.all.get("ssl.endpoint.identification.algorithm"))
                 .is_some_and(|value| value.is_empty() || value.eq_ignore_ascii_case("none")),
             unusable_ca,
@@ -79,7 +82,7 @@ struct Keys<'a> {
 }
 
 impl Keys<'_> {
-    /// The value of one of librdkafka's keys, in which a backslash stands for itself.
+    /// Returns the value of a librdkafka key. librdkafka treats backslashes literally.
     fn plain(&self, key: &str) -> Option<String> {
         self.all.get(key).filter(|value| !value.is_empty()).cloned()
     }
@@ -92,16 +95,16 @@ impl Keys<'_> {
         self.java(key).map(|text| value::word(words)(&text).map_err(|why| format!("{key}: {why}"))).transpose()
     }
 
-    /// Other clients look for a relative path in the working directory. It is also found beside the profile.
+    /// Resolves a path. A relative path is looked up next to the profile first, and then in the working directory, where other clients look for it.
     fn path(&self, text: &str) -> PathBuf {
         let path = normalize_path(Path::new(text), std::env::var_os("HOME").map(PathBuf::from).as_deref());
         let beside = self.directory.join(&path);
         if beside.exists() { beside } else { path }
     }
 
-    /// The PEM file of Java's `truststore` or `keystore`, or of librdkafka's key for it; or why it cannot be used.
+    /// Returns the PEM file given by Java's `truststore` or `keystore` setting or by the equivalent librdkafka key, or the reason why it cannot be used.
     fn store(&self, store: &str, librdkafka: &str, flags: &str) -> (Option<PathBuf>, Option<String>) {
-        // librdkafka's "probe" asks for the system's authorities.
+        // In librdkafka, "probe" selects the system's CAs.
         if let Some(path) = self.plain(librdkafka) {
             return ((path != "probe").then(|| self.path(&path)), None);
         }
@@ -113,9 +116,10 @@ impl Keys<'_> {
             let inline = inline.iter().find(|key| self.plain(key).is_some());
             return (
                 None,
-                inline.map(|key| format!("the profile's {key} is not read: put it into a file for {flags}")),
+                inline.map(|key| format!("the profile's {key} is not supported: save it to a file and pass {flags}")),
             );
         };
+
         let (name, part) = (path.display(), if store == "truststore" { "-nokeys" } else { "-nodes" });
         let to_pem = |from: &dyn std::fmt::Display| format!("openssl pkcs12 -in {from} {part} -out {store}.pem");
         let (kind, command) = match std::fs::read(&path).unwrap_or_default()[..] {
@@ -131,7 +135,7 @@ impl Keys<'_> {
         (
             None,
             Some(format!(
-                "the profile's ssl.{store}.location is {kind}, and only PEM is read. Convert it, and name the result there or with {flags}:\n  {command}"
+                "the profile's ssl.{store}.location is {kind}, but only PEM is supported. Convert the file, then set the result in the profile or pass it with {flags}:\n  {command}"
             )),
         )
     }
@@ -188,7 +192,7 @@ mod tests {
     fn errors_name_the_key_and_no_value() {
         for (text, named) in [
             ("sasl.jaas.config=M required password=\"hunter2;", "sasl.jaas.config"),
-            ("sasl.mechanism=GSSAPI\\\nsasl.password=hunter2", "sasl.mechanism: one of PLAIN"),
+            ("sasl.mechanism=GSSAPI\\\nsasl.password=hunter2", "sasl.mechanism: expected one of PLAIN"),
             ("hunter2\n", "no client properties"),
         ] {
             let error = parse(text).err().unwrap();

@@ -1,8 +1,8 @@
-//! The syntax of clients' files: Java's properties, of which librdkafka's are a part, and Java's JAAS line.
+//! Parses Java properties files and JAAS configuration lines. librdkafka's file format is a subset of Java properties.
 
 use std::collections::BTreeMap;
 
-/// Returns the keys and values of a file; of a key that is repeated, the last value.
+/// Parses a properties file. If a key is repeated, the last value wins.
 pub(super) fn properties(text: &str) -> BTreeMap<String, String> {
     let (mut all, mut lines) = (BTreeMap::new(), text.lines().map(str::trim_start));
     while let Some(line) = lines.next() {
@@ -22,7 +22,7 @@ pub(super) fn properties(text: &str) -> BTreeMap<String, String> {
     all
 }
 
-/// Reads the escapes of a value, as Java does. librdkafka has none.
+/// Decodes the escape sequences in a Java properties value. librdkafka has no escapes.
 pub(super) fn unescaped(value: &str) -> String {
     let (mut units, mut rest) = (Vec::new(), value.chars());
     while let Some(next) = rest.next() {
@@ -47,7 +47,7 @@ pub(super) fn unescaped(value: &str) -> String {
     String::from_utf16_lossy(&units)
 }
 
-/// Writes a value so that Java reads it back, which takes a file for Latin-1.
+/// Escapes a value for a Java properties file. The result is ASCII, because Java reads these files as Latin-1.
 pub(in crate::cli) fn escaped(value: &str) -> String {
     let escape = |unit: u16| match u8::try_from(unit) {
         Ok(b'\\') => r"\\".to_owned(),
@@ -57,7 +57,7 @@ pub(in crate::cli) fn escaped(value: &str) -> String {
     value.encode_utf16().map(escape).collect()
 }
 
-/// Returns the options of a line like `Module required username="ann" password="secret";`, unless a quote stays open.
+/// Parses the options of a JAAS line like `Module required username="ann" password="secret";`. Returns `None` if a quote is not closed or an option has no value.
 pub(super) fn jaas_options(line: &str) -> Option<BTreeMap<String, String>> {
     let (mut options, mut rest) = (BTreeMap::new(), line);
     while let Some((before, behind)) = rest.split_once('=') {
