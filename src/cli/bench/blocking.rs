@@ -1,4 +1,4 @@
-//! A connection outside its runtime: one thread writes while another one reads, and both block.
+//! A blocking connection outside the tokio runtime, on which one thread writes while another reads.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -10,20 +10,20 @@ use crate::cli::client::Stream;
 use crate::cli::connect::Failure;
 use crate::sync::Mutex;
 
-/// What rustls takes at once.
+/// The number of bytes that rustls reads at a time.
 const READ_BYTES: usize = 4096;
 
-/// One thread's end of the connection.
+/// One thread's half of a blocking connection.
 pub(super) struct Blocking {
     socket: TcpStream,
-    /// Never held while the socket blocks.
+    /// The TLS state. This lock is never held during blocking socket I/O.
     tls: Option<Arc<Mutex<ClientConnection>>>,
-    /// Encrypted bytes: for the reader those that rustls has not taken yet, for the writer those being sent.
+    /// Buffered ciphertext. The reader keeps bytes here that rustls has not consumed yet, and the writer keeps the bytes being sent.
     encrypted: Vec<u8>,
 }
 
 impl Blocking {
-    /// Takes a stream out of its runtime.
+    /// Detaches a stream from the tokio runtime and makes it blocking.
     pub(super) fn new(stream: Stream) -> Result<Self, Failure> {
         let (socket, tls, encrypted) = match stream {
             Stream::Plain(socket) => (socket, None, Vec::new()),
@@ -41,7 +41,7 @@ impl Blocking {
         })
     }
 
-    /// Returns the end that reads. This one only writes from now on.
+    /// Splits off the read half. After this call, `self` must be used only for writing.
     pub(super) fn reader(&mut self) -> io::Result<Self> {
         Ok(Self {
             socket: self.socket.try_clone()?,
@@ -64,6 +64,7 @@ impl Read for Blocking {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 read => return read,
             }
+
             if self.encrypted.is_empty() {
                 let mut bytes = [0; READ_BYTES];
                 match self.socket.read(&mut bytes)? {
@@ -71,6 +72,7 @@ impl Read for Blocking {
                     read => self.encrypted.extend_from_slice(&bytes[..read]),
                 }
             }
+
             let mut tls = tls.lock();
             let taken = tls.read_tls(&mut &self.encrypted[..])?;
             self.encrypted.drain(..taken);

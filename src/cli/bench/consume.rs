@@ -1,4 +1,4 @@
-//! `ottla bench consume`: reads a topic over and over, and checks every batch.
+//! `ottla bench consume`: reads a topic repeatedly and validates every batch.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,33 +18,35 @@ use crate::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsT
 use crate::protocol::messages::{FetchRequest, ListOffsetsRequest};
 use crate::protocol::value::Records;
 
-/// The timestamp that stands for a partition's start in ListOffsets.
+/// The ListOffsets timestamp that selects the start of a partition.
 const START: i64 = -2;
-/// The same for its end.
+/// The ListOffsets timestamp that selects the end of a partition.
 pub(super) const LAST: i64 = -1;
 const MAX_WAIT_MS: i32 = 500;
 
-/// Read as fast as the broker gives it; at the end of a partition, from its start again.
+/// Measure consume throughput.
+///
+/// Reads as fast as the broker allows, and restarts from the beginning at the end of each partition.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Every batch's CRC is checked, and that no offset is missing. `ottla bench produce` fills the topic.\n\n\
+    after_help = "Checks the CRC and the offset order of every batch. Use `ottla bench produce` to fill the topic.\n\n\
 Examples:\n  ottla bench produce --seconds 5 && ottla bench consume --broker-pid $(pidof ottla)\n  \
 ottla bench consume --topic orders --fetch-bytes 65536 --connections 64 --format json"
 )]
 pub struct Args {
-    /// The topic.
+    /// The topic to read.
     #[arg(long, default_value = "ottla-bench", value_parser = value::topic)]
     topic: String,
-    /// How many of its partitions are read; left out, all.
+    /// The number of partitions to read. Defaults to all.
     #[arg(short, long, value_parser = value::number(1, i32::MAX))]
     partitions: Option<i32>,
-    /// Connections; each reads its share of the partitions.
+    /// The number of connections. The partitions are divided among them.
     #[arg(long, default_value_t = 8, value_parser = value::number(1, 10_000_u32))]
     connections: u32,
-    /// What a broker returns at most, of a request and of a partition.
+    /// The maximum fetch size, both per request and per partition.
     #[arg(long, value_name = "BYTES", default_value_t = 1 << 20, value_parser = value::number(1, 1 << 28))]
     fetch_bytes: i32,
-    /// Threads of the generator.
+    /// The number of load generator threads.
     #[arg(long, value_parser = value::number(1, usize::MAX))]
     threads: Option<usize>,
     #[command(flatten)]
@@ -53,7 +55,7 @@ pub struct Args {
     connect: Connect,
 }
 
-/// What one connection reads.
+/// The topic and partitions that one connection reads.
 pub(super) struct Reading {
     pub(super) share: Share,
     pub(super) topic: String,
@@ -75,6 +77,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         let shares = shares(&client, &topic, args.partitions.unwrap_or(i32::MAX), connections)?;
         Ok::<_, Failure>((topic, shares))
     })?;
+
     let meter = Arc::new(Meter::default());
     let job = |share| Job {
         reading: Reading { share, topic: args.topic.clone(), topic_id: topic.topic_id, timeout: args.connect.timeout },
@@ -84,6 +87,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let jobs = shares.into_iter().map(job).collect();
     let threads = threads(args.threads, connections);
     let workers = start(threads, jobs, drive)?;
+
     let measured = watch(&meter, workers, &args.timing, &args.connect)?;
     let settings = json!({
         "connections": args.connections, "partitions": topic.partitions.len(), "fetch_bytes": args.fetch_bytes,
@@ -99,6 +103,7 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
     for partition in &reading.share.partitions {
         cursors.push(Cursor::new(*partition, offset_of(&mut connection, reading, *partition, START).await?));
     }
+
     let mut times = histogram();
     while job.meter.runs() {
         let request = request(reading, &cursors, job.fetch_bytes);
@@ -110,6 +115,7 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
         if response.error_code.is_error() {
             return Err(connection.refused("Fetch", response.error_code, None).into());
         }
+
         let (mut records, mut bytes) = (0, 0);
         let mut restart = Vec::new();
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
@@ -127,6 +133,7 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
             }
         }
         job.meter.count(records, bytes);
+
         for partition in restart {
             let next = offset_of(&mut connection, reading, partition, START).await?;
             cursors.iter_mut().filter(|cursor| cursor.partition == partition).for_each(|cursor| cursor.next = next);
@@ -135,14 +142,14 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
     Ok(times)
 }
 
-/// How far one partition has been read.
+/// The read position in one partition.
 pub(super) struct Cursor {
     partition: i32,
     next: i64,
 }
 
 impl Cursor {
-    /// A cursor at offset `next` of a partition.
+    /// Creates a cursor at offset `next` of a partition.
     pub(super) const fn new(partition: i32, next: i64) -> Self {
         Self { partition, next }
     }
@@ -155,7 +162,7 @@ impl Cursor {
         self.next
     }
 
-    /// Checks and counts the fetched batches, and returns whether the partition's end is reached.
+    /// Validates and counts the fetched batches. Returns whether the end of the partition was reached.
     pub(super) fn check(
         &mut self,
         mut data: PartitionData,
@@ -175,7 +182,7 @@ impl Cursor {
             *bytes += u64::try_from(batch.len()).expect("a size fits 64 bits");
         }
         if empty && data.high_watermark <= data.log_start_offset.max(0) {
-            return Err(damaged("there is nothing to read in it".to_owned()));
+            return Err(damaged("the partition is empty".to_owned()));
         }
         Ok(self.next >= data.high_watermark)
     }
@@ -201,7 +208,7 @@ pub(super) fn request(reading: &Reading, cursors: &[Cursor], fetch_bytes: i32) -
     }
 }
 
-/// Returns the offset at a partition's start or end.
+/// Returns the start or end offset of a partition, as selected by `timestamp`.
 pub(super) async fn offset_of(
     connection: &mut Connection,
     reading: &Reading,

@@ -1,4 +1,4 @@
-//! `ottla bench disk`: what a disk can do for a broker.
+//! `ottla bench disk`: measures disk performance for a broker's I/O patterns.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,29 +11,31 @@ use crate::cli::host::probe::{self, Bounds, Speed, Syncs};
 use crate::cli::host::{Volume, in_units};
 use crate::cli::value;
 
-/// Small writes take no more room than this, which also bounds the memory for their times.
+/// The maximum disk space for the small-write tests. It also bounds the memory for their latency samples.
 const SYNCED_BYTES_MAX: u64 = 1 << 30;
 
-/// Measure a disk: large writes with syncs, reads past the cache, and the time of small synced writes.
+/// Measure disk performance.
+///
+/// Measures large synced writes, uncached reads, and the latency of small synced writes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla bench disk /var/lib/ottla\n  \
 ottla bench disk /mnt/new --seconds 30 --mebibytes 16384 --format json\n\n\
-Its files have no names and are gone when it ends. They take a quarter of the free room at most. A broker on the same \
-disk is slowed meanwhile.")]
+The test files are unnamed and disappear when the command exits. They use at most a quarter of the free space. The \
+    test slows down a broker on the same disk.")]
 pub struct Args {
-    /// A directory on the disk.
+    /// A directory on the disk to measure.
     #[arg(value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// Each of the four measurements takes about so many seconds at most.
+    /// The approximate time limit for each of the four measurements.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     seconds: Duration,
-    /// Each writes so many MiB at most.
+    /// The maximum number of MiB that each measurement writes.
     #[arg(long, value_name = "MIB", default_value_t = 2048, value_parser = value::number(1, 1u64 << 30))]
     mebibytes: u64,
-    /// So many threads sync side by side in the last one, each a file of its own. A broker has 16.
+    /// The number of threads in the parallel sync measurement, each with its own file. A broker uses 16.
     #[arg(long, value_name = "THREADS", default_value_t = 16, value_parser = value::number(1, 256_u16))]
     parallel: u16,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
@@ -42,31 +44,36 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let failure = |problem: String| Failure::Data { what: args.dir.display().to_string(), problem };
     let failed = |doing: &'static str| move |error: io::Error| failure(format!("{doing}: {error}"));
     if !args.dir.is_dir() {
-        return Err(Failure::Usage(format!("{} is no directory: name one on the disk", args.dir.display())));
+        return Err(Failure::Usage(format!("{} is not a directory: specify one on the disk", args.dir.display())));
     }
-    let volume = Volume::of(&args.dir).map_err(failed("looking at the file system"))?;
+
+    let volume = Volume::of(&args.dir).map_err(failed("inspecting the file system"))?;
     let large = Bounds { bytes: args.mebibytes << 20, time: args.seconds }.within(&volume).map_err(failure)?;
     let small = Bounds { bytes: large.bytes.min(SYNCED_BYTES_MAX), ..large };
     let (directory, kind) = (&volume.directory, volume.mount.as_ref().map(|mount| mount.kind.as_str()));
     if volume.is_memory() {
-        eprintln!("ottla: {} lies in memory: these are not the figures of a disk", directory.display());
+        eprintln!("ottla: {} is on an in-memory file system: the results do not reflect a disk", directory.display());
     }
-    // Each line is printed when its measurement ends.
+
+    // Print each result as soon as its measurement ends.
     let line = |name: &str, text: String| match args.format {
         Format::Table => print_text(&format!("{name:<16}{text}\n")),
         Format::Json => Ok(()),
     };
     let free = in_units(volume.free_bytes);
     line("directory", format!("{} ({}, {free} free)", directory.display(), kind.unwrap_or("unknown file system")))?;
+
     let written = probe::write(directory, large).map_err(failed("writing"))?;
     let write = written.speed;
     line("write and sync", speed_text(write))?;
     let read = written.read(args.seconds).map_err(failed("reading"))?;
     line("read, no cache", speed_text(read))?;
+
     let alone = probe::sync(directory, small, 1).map_err(failed("syncing"))?;
     line("4 KiB and sync", syncs_text(&alone))?;
     let parallel = probe::sync(directory, small, args.parallel).map_err(failed("syncing"))?;
     line(&format!("{} at a time", args.parallel), syncs_text(&parallel))?;
+
     if args.format == Format::Table {
         return Ok(());
     }

@@ -1,6 +1,6 @@
-//! `ottla bench echo`: the same open loop as `ottla bench latency` against a server that does nothing but answer.
+//! `ottla bench echo`: runs the open-loop load of `ottla bench latency` against a server that only responds.
 //!
-//! What it measures is the machine's own share of a broker's times: sockets, wake-ups, scheduling.
+//! The result is the part of a broker's latency that is due to the machine itself: sockets, wake-ups and scheduling.
 
 use std::process;
 use std::sync::Arc;
@@ -25,18 +25,20 @@ use crate::cli::login::Login;
 use crate::cli::value;
 use crate::protocol::api::ApiKey;
 
-/// The bytes of an answer, as large as one to a produce.
+/// The size of an echo response, which matches the size of a Produce response.
 const ANSWER_BYTES: usize = 64;
 
-/// Time answers of a server that does nothing: the machine's own share of `ottla bench latency`.
+/// Measure the baseline latency of this machine.
+///
+/// Times the responses of a server that does no work, to show how much of `ottla bench latency` is due to the machine.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Without --serve or --connect, a server process is started for the run.\n\n\
 Examples:\n  ottla bench echo --rate 5000\n  ottla bench echo --serve 0.0.0.0:7000\n  ottla bench echo --connect other-host:7000")]
 pub struct Args {
-    /// Only be the server, here; port 0 takes a free one.
+    /// Run only the server, on this address. Port 0 picks a free port.
     #[arg(long, value_name = "ADDR", conflicts_with = "connect_to", value_parser = value::address)]
     serve: Option<String>,
-    /// Use the server there.
+    /// Connect to a running server at this address.
     #[arg(long = "connect", value_name = "HOST:PORT", value_parser = value::address)]
     connect_to: Option<String>,
     #[command(flatten)]
@@ -49,6 +51,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     if let Some(address) = &args.serve {
         return runtime()?.block_on(serve(address));
     }
+
     let server = match &args.connect_to {
         Some(address) => Server { address: address.clone(), process: None },
         None => Server::spawn()?,
@@ -57,6 +60,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let meter = Arc::new(Meter::default());
     let schedule = Schedule::new(args.pace.rate, lanes.len());
     let workers = start(lanes, schedule, &meter, |_, _, _, _| Ok(()), true)?;
+
     let mut timing = args.timing.clone();
     timing.broker_pid.extend(server.process.as_ref().map(process::Child::id));
     let connect = Connect { brokers: Vec::new(), timeout: DEFAULT_TIMEOUT, login: Login::default() };
@@ -67,23 +71,24 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     measured.print("echo", &settings, args.timing.format)
 }
 
-/// The server of a run. A process that was started for it ends when this value is dropped.
+/// The echo server for a run. If a child process was started for it, the process is killed on drop.
 struct Server {
     address: String,
     process: Option<process::Child>,
 }
 
 impl Server {
-    /// Starts this program again, as the server, so that its CPU time is counted apart.
+    /// Starts the server in a child process, so that its CPU time is measured separately.
     fn spawn() -> Result<Self, Failure> {
         let io = |source| Failure::Io { what: "starting the server", source };
         let program = std::env::current_exe().map_err(io)?;
         let mut command = process::Command::new(program);
         command.args(["bench", "echo", "--serve", "127.0.0.1:0"]).stdout(process::Stdio::piped());
         let mut server = Self { address: String::new(), process: Some(command.spawn().map_err(io)?) };
+
         let stdout = server.process.as_mut().and_then(|process| process.stdout.take());
         let mut line = String::new();
-        std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout.expect("it was piped")), &mut line)
+        std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout.expect("stdout is piped")), &mut line)
             .map_err(io)?;
         server.address = line.trim().to_owned();
         Ok(server)
@@ -93,7 +98,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Some(process) = &mut self.process {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }
@@ -139,13 +144,13 @@ async fn serve(address: &str) -> Result<(), Failure> {
     }
 }
 
-/// Answers every frame with one of a fixed size that begins with the request's correlation id.
+/// Responds to every frame with a fixed-size frame that starts with the request's correlation id.
 async fn answer(mut stream: TcpStream) {
     let _ = stream.set_nodelay(true);
     let mut reply = BytesMut::zeroed(4 + ANSWER_BYTES);
     reply[..4].copy_from_slice(&u32::try_from(ANSWER_BYTES).expect("a small number").to_be_bytes());
     let mut spare = None;
-    // Ends when the client disconnects or sends bytes that are no frame.
+    // The loop ends when the client disconnects or sends an invalid frame.
     while let Ok(Some(frame)) = read_frame(&mut stream, spare.take()).await {
         if let Some(id) = frame.get(4..8) {
             reply[4..8].copy_from_slice(id);

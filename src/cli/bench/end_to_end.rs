@@ -1,6 +1,6 @@
-//! The consumers of `ottla bench latency --end-to-end`, one per connection. They time each record from when it was due.
+//! The consumers of `ottla bench latency --end-to-end`, one per producer connection. They measure each record's latency from its scheduled send time.
 //!
-//! A connection writes to its partitions in turn, so the offset says which record it is. Only it may write to them.
+//! A producer connection writes to its partitions round-robin, so a record's offset identifies its place in the schedule. No other client may write to those partitions.
 
 use std::sync::Arc;
 use std::thread;
@@ -15,25 +15,25 @@ use super::setup::runtime;
 use crate::cli::client::Connection;
 use crate::cli::connect::Failure;
 
-/// Bytes that a fetch may return: records are small here.
+/// The maximum fetch size. The records in this benchmark are small.
 const FETCH_BYTES: i32 = 1 << 20;
-/// A record that was due less than this before the end may not have been sent.
+/// A grace period: a record scheduled less than this long before the end of the run may not have been sent.
 const SENDING: Duration = Duration::from_millis(100);
 
-/// A consumer of one connection's partitions.
+/// A consumer that reads the partitions of one producer connection.
 pub(super) struct Arrivals {
     pub(super) reading: Reading,
-    /// The connection's number.
+    /// The index of the producer connection.
     pub(super) lane: u64,
-    /// The end offsets of its partitions before the load, in the order in which the connection writes to them.
+    /// The end offsets of the partitions before the run, in the order in which the producer writes to them.
     pub(super) from: Vec<i64>,
 }
 
 impl Arrivals {
-    /// Creates the consumer of connection `lane`, whose load has not begun.
+    /// Creates the consumer for connection `lane`. Call this before the connection starts producing.
     ///
     /// # Errors
-    /// If the broker does not say where the partitions end.
+    /// Fails if the end offsets of the partitions cannot be fetched.
     pub(super) async fn open(reading: Reading, lane: u64) -> Result<Self, Failure> {
         let mut connection = Connection::open(&reading.share.broker, reading.timeout).await?;
         let mut from = Vec::new();
@@ -43,7 +43,7 @@ impl Arrivals {
         Ok(Self { reading, lane, from })
     }
 
-    /// Starts a thread that reads until the meter stops.
+    /// Starts a thread that consumes until the meter stops.
     pub(super) fn start(self, schedule: Schedule, meter: &Arc<Meter>) -> Result<Worker, Failure> {
         let meter = Arc::clone(meter);
         let thread = thread::Builder::new().name("arrivals".to_owned());
@@ -59,9 +59,10 @@ impl Arrivals {
         let mut times = histogram();
         let due = |at: usize, offset: i64| {
             let number = |size: usize| u64::try_from(size).expect("a number of partitions");
-            let round = u64::try_from(offset - from[at]).expect("read from there on");
+            let round = u64::try_from(offset - from[at]).expect("reading starts at the initial end offset");
             schedule.due(lane, round * number(from.len()) + number(at))
         };
+
         while meter.runs() {
             let request = consume::request(&reading, &cursors, FETCH_BYTES);
             let response = connection.call(&request, reading.timeout).await?;
@@ -74,7 +75,7 @@ impl Arrivals {
                     return Err(connection.refused("Fetch", data.error_code, None).into());
                 }
                 let Some(at) = cursors.iter().position(|cursor| cursor.is_of(data.partition_index)) else { continue };
-                // No record has been written to this partition yet: a load may begin slowly.
+                // Nothing has been written to this partition yet, which is normal early in a slow run.
                 if data.high_watermark <= data.log_start_offset.max(0) {
                     continue;
                 }
@@ -87,7 +88,8 @@ impl Arrivals {
                 }
             }
         }
-        // A record that has not arrived counts with the time since it was due, unless it was due just before the end.
+
+        // Count each record that has not arrived with the time since it was scheduled, unless it was scheduled just before the end.
         let stopped = meter.stopped().unwrap_or_else(Instant::now);
         for (at, cursor) in cursors.iter().enumerate() {
             let late = (cursor.next()..).map(|offset| stopped.saturating_duration_since(due(at, offset)));

@@ -1,7 +1,6 @@
-//! Builds Produce requests in place: one buffer per connection, in which each batch gets new records, sequence and CRC.
+//! Builds Produce requests in place. Each connection reuses one buffer, and each request gets new records, a new sequence number and a new CRC.
 //!
-//! The codec encodes the frame once. Afterwards only the bytes that differ are written, which leaves the CPU to the
-//! broker. The bytes are those that the codec would have written.
+//! The codec encodes the frame once. After that, only the bytes that change are rewritten, which leaves more CPU for the broker. The result is identical to what the codec would produce.
 
 use bytes::Bytes;
 
@@ -16,37 +15,37 @@ use crate::protocol::primitive::EncodeError;
 use crate::protocol::record::{BatchBuilder, NewRecord, Producer, read_records};
 use crate::protocol::value::Records;
 
-/// Where the correlation id stands in a frame.
+/// The position of the correlation id in a frame.
 const CORRELATION_ID: std::ops::Range<usize> = 8..12;
-/// Where these fields stand in a batch.
+/// The byte offsets of header fields within a batch.
 const BASE_TIMESTAMP: usize = 27;
 const MAX_TIMESTAMP: usize = 35;
 const BASE_SEQUENCE: usize = 53;
 
-/// What the requests of one connection are like.
+/// The parameters of one connection's Produce requests.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shape<'a> {
     pub(super) topic: &'a str,
     pub(super) version: i16,
     pub(super) acks: i16,
     pub(super) timeout_ms: i32,
-    /// Bytes of a record's value.
+    /// The size of each record's value.
     pub(super) record_bytes: usize,
-    /// The most bytes of a batch. A batch has at least one record, however large it is.
+    /// The maximum batch size. A batch always holds at least one record, even if that record is larger.
     pub(super) batch_bytes: usize,
     /// The producer's id and epoch, if it is idempotent.
     pub(super) producer: Option<(i64, i16)>,
 }
 
-/// The requests of one connection.
+/// Generates the Produce requests of one connection.
 #[derive(Debug)]
 pub(super) struct ProduceFrames {
     frame: Vec<u8>,
-    /// The bytes before the batch, for each partition of the connection.
+    /// The frame bytes that precede the batch, for each partition of the connection.
     heads: Vec<Vec<u8>>,
     sequences: Vec<i32>,
     batch: std::ops::Range<usize>,
-    /// Where the values of the records stand in the frame.
+    /// The positions of the record values in the frame.
     values: Vec<std::ops::Range<usize>>,
     idempotent: bool,
     noise: Noise,
@@ -55,10 +54,10 @@ pub(super) struct ProduceFrames {
 }
 
 impl ProduceFrames {
-    /// Prepares requests that go to the partitions in turn.
+    /// Prepares requests that go to the partitions round-robin.
     ///
     /// # Errors
-    /// If the request cannot be encoded in its version.
+    /// Fails if the request cannot be encoded in the given version.
     pub(super) fn new(shape: &Shape<'_>, partitions: &[i32], noise: Noise) -> Result<Self, EncodeError> {
         let batch = empty_batch(shape);
         let frame_of = |partition| encode(shape, partition, &batch);
@@ -86,16 +85,18 @@ impl ProduceFrames {
         self.values.len()
     }
 
-    /// Returns the next request, whose records are all new.
+    /// Returns the next request frame, filled with new records.
     pub(super) fn next(&mut self, now_ms: i64) -> &[u8] {
         let turn = self.next;
         self.next = (turn + 1) % self.heads.len();
         self.frame[..self.batch.start].copy_from_slice(&self.heads[turn]);
         self.frame[CORRELATION_ID].copy_from_slice(&self.next_id.to_be_bytes());
         self.next_id = self.next_id.wrapping_add(1);
+
         for value in &self.values {
             self.noise.fill(&mut self.frame[value.clone()]);
         }
+
         let batch = &mut self.frame[self.batch.clone()];
         batch[BASE_TIMESTAMP..][..8].copy_from_slice(&now_ms.to_be_bytes());
         batch[MAX_TIMESTAMP..][..8].copy_from_slice(&now_ms.to_be_bytes());
@@ -110,7 +111,7 @@ impl ProduceFrames {
     }
 }
 
-/// Returns a batch of this shape whose records are all zeros.
+/// Builds a batch of the given shape whose record values are all zeros.
 fn empty_batch(shape: &Shape<'_>) -> Bytes {
     let value = vec![0; shape.record_bytes];
     let mut builder = BatchBuilder::new(Compression::None);
@@ -122,7 +123,7 @@ fn empty_batch(shape: &Shape<'_>) -> Bytes {
     loop {
         let before = builder.size_bytes();
         builder.push(&record);
-        // The next record may be a few bytes longer than this one: its offset delta may take more digits.
+        // The next record may be a few bytes longer than this one, because its offset delta is a varint.
         let grown = builder.size_bytes() - before + 4;
         if builder.size_bytes() + grown > shape.batch_bytes {
             return builder.build();
@@ -145,12 +146,12 @@ fn encode(shape: &Shape<'_>, partition: i32, batch: &Bytes) -> Result<Vec<u8>, E
     Ok(encode_request(shape.version, 0, Some(CLIENT_ID), &request)?.concat())
 }
 
-/// Returns where the values of the batch's records are in the frame. The batch begins at `start`.
+/// Returns the positions of the batch's record values in the frame. The batch begins at `start`.
 fn value_ranges(batch: &Bytes, start: usize) -> Vec<std::ops::Range<usize>> {
     let records = read_records(batch, batch.len()).expect("a batch that was just built");
     let value = |record: Result<crate::protocol::record::Record, _>| {
         let value = record.expect("a record that was just written").value.expect("its value is not null");
-        // Values point into the batch's memory.
+        // Each value is a slice of the batch's buffer, so its address gives its position.
         let from = start + (value.as_ptr().addr() - batch.as_ptr().addr());
         from..from + value.len()
     };
@@ -191,7 +192,7 @@ mod tests {
                 let values = read_records(&batch, 1 << 20).unwrap().map(|record| record.unwrap().value.unwrap());
                 let values: Vec<_> = values.collect();
                 assert_eq!((values.len(), values[0].len()), (frames.records(), record_bytes));
-                // One byte cannot be distinct for long.
+                // One-byte values cannot all be distinct.
                 assert!(record_bytes == 1 || values.into_iter().all(|value| seen.insert(value)));
             }
             assert!(frames.batch_bytes() <= 4096 || frames.records() == 1);

@@ -1,8 +1,6 @@
-//! `ottla bench latency`: single records at a fixed rate, timed from when each was due.
+//! `ottla bench latency`: sends single records at a fixed rate, and measures latency from each record's scheduled send time.
 //!
-//! The loop is open: a record is due at a fixed time, not when the one before it was answered, and its latency counts
-//! from then. So a broker that hangs for a second delays all records of that second, not one. One thread sends, and one
-//! thread per connection receives. All of them block: the timers of a runtime are coarser than what is measured here.
+//! The load is open-loop: each record is scheduled for a fixed time, regardless of when the previous response arrived. A broker that stalls for a second therefore delays all records of that second, not just one. One thread sends, and one thread per connection receives. All threads use blocking I/O, because the runtime's timers are too coarse for these latencies.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -32,23 +30,24 @@ use crate::cli::value;
 use crate::protocol::frame::{SIZE_BYTES, response_size};
 use crate::protocol::messages::ProduceRequest;
 
-/// Answers to a produce are smaller than this.
+/// An upper bound on the size of a Produce response.
 const ANSWER_MAX_BYTES: usize = 1 << 20;
 
-/// Write single records at a fixed rate and time each from the moment when it was due.
+/// Measure produce latency at a fixed rate.
+///
+/// Sends single records, and measures each record's latency from its scheduled send time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla bench latency --rate 5000 --connections 4 --broker-pid $(pidof ottla)\n  \
-ottla bench echo --rate 5000 --connections 4      # what the machine itself takes")]
+ottla bench echo --rate 5000 --connections 4      # the baseline latency of the machine")]
 pub struct Args {
     #[command(flatten)]
     topic: Topic,
     #[command(flatten)]
     pace: Pace,
-    /// Who must have a record before it counts: all or 1 (the leader).
+    /// The required acknowledgments: all, or 1 (the leader only).
     #[arg(long, default_value = "all", value_parser = acks, allow_hyphen_values = true)]
     acks: i16,
-    /// Time each record until a consumer has it, instead of until it is acknowledged. Nobody else may write to the
-    /// topic.
+    /// Measure latency until a consumer receives each record, instead of until it is acknowledged. No other client may write to the topic.
     #[arg(long)]
     end_to_end: bool,
     #[command(flatten)]
@@ -57,21 +56,21 @@ pub struct Args {
     connect: Connect,
 }
 
-/// How many records of what size, and over how many connections.
+/// The record rate, record size and connection count of a fixed-rate benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Pace {
-    /// Records a second, over all connections.
+    /// The number of records per second, across all connections.
     #[arg(long, default_value_t = 1000, value_parser = value::number(1, 10_000_000_u32))]
     pub(super) rate: u32,
-    /// Connections; they take turns.
+    /// The number of connections. Records are sent on them round-robin.
     #[arg(long, default_value_t = 4, value_parser = value::number(1, 1000_u32))]
     pub(super) connections: u32,
-    /// Bytes of each record's value.
+    /// The size of each record's value.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = value::number(1, 1_u32 << 20))]
     pub(super) record_size: u32,
 }
 
-/// A connection of the load.
+/// One producer connection of a fixed-rate benchmark.
 pub(super) struct Lane {
     pub(super) broker: String,
     pub(super) stream: Blocking,
@@ -79,13 +78,14 @@ pub(super) struct Lane {
     pub(super) version: i16,
 }
 
-/// Checks an answer, given the frame, the version, the correlation id that is due, and the broker.
+/// A function that validates a response. Its arguments are the frame, the API version, the expected correlation id and the broker address.
 pub(super) type Check = fn(Bytes, i16, i32, &str) -> Result<(), Failure>;
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     if args.acks == 0 {
-        return Err(Failure::Usage("--acks 0 gets no answers, so there is nothing to time".to_owned()));
+        return Err(Failure::Usage("--acks 0 gets no responses, so there is no latency to measure".to_owned()));
     }
+
     let (lanes, arrivals) = runtime()?.block_on(open(args))?;
     let meter = Arc::new(Meter::default());
     let schedule = Schedule::new(args.pace.rate, lanes.len());
@@ -93,6 +93,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let mut workers = consumers.collect::<Result<Vec<_>, _>>()?;
     let times_answers = workers.is_empty();
     workers.extend(start(lanes, schedule, &meter, check_produced, times_answers)?);
+
     let measured = watch(&meter, workers, &args.timing, &args.connect)?;
     let settings = json!({
         "rate": args.pace.rate, "connections": args.pace.connections, "record_size": args.pace.record_size,
@@ -105,6 +106,7 @@ async fn open(args: &Args) -> Result<(Vec<Lane>, Vec<Arrivals>), Failure> {
     let mut client = args.connect.client().await?;
     let topic = args.topic.ready(&mut client).await?;
     let timeout = args.connect.timeout;
+
     let (mut lanes, mut arrivals) = (Vec::new(), Vec::new());
     let shares = shares(&client, &topic, args.topic.partitions, args.pace.connections as usize)?;
     for (at, share) in shares.into_iter().enumerate() {
@@ -119,20 +121,20 @@ async fn open(args: &Args) -> Result<(Vec<Lane>, Vec<Arrivals>), Failure> {
             batch_bytes: 0,
             producer: None,
         };
-        let noise = Noise::new(seed() ^ u64::try_from(at).expect("a connection's number"));
+        let noise = Noise::new(seed() ^ u64::try_from(at).expect("a connection index fits in u64"));
         let frames = ProduceFrames::new(&shape, &share.partitions, noise)
             .map_err(|source| ClientError::Encode { broker: share.broker.address.clone(), source })?;
         lanes.push(Lane { stream: Blocking::new(stream)?, broker: share.broker.address.clone(), frames, version });
         if args.end_to_end {
             let reading = Reading { share, topic: args.topic.topic.clone(), topic_id: topic.topic_id, timeout };
-            let lane = u64::try_from(at).expect("a connection's number");
+            let lane = u64::try_from(at).expect("a connection index fits in u64");
             arrivals.push(Arrivals::open(reading, lane).await?);
         }
     }
     Ok((lanes, arrivals))
 }
 
-/// Starts a thread that sends on all lanes, and one per lane that receives.
+/// Starts one sender thread for all connections, and one receiver thread per connection.
 pub(super) fn start(
     lanes: Vec<Lane>,
     schedule: Schedule,
@@ -160,6 +162,7 @@ pub(super) fn start(
         workers.push(thread::Builder::new().spawn(move || receiver.run()).map_err(io)?);
         outgoing.push((lane, sent));
     }
+
     let meter = Arc::clone(meter);
     workers.push(thread::Builder::new().spawn(move || send_all(outgoing, schedule, &meter)).map_err(io)?);
     Ok(workers)
@@ -178,7 +181,7 @@ fn send_all(
             if !early.is_zero() {
                 thread::sleep(early);
             }
-            // Counted first: the answer may be there before the write returns.
+            // Count the request before writing it, because the response may arrive before the write returns.
             sent.fetch_add(1, Ordering::Release);
             let frame = lane.frames.next(now_ms());
             if let Err(source) = lane.stream.write_all(frame) {
@@ -187,12 +190,13 @@ fn send_all(
         }
         number += 1;
     }
+
     // Wakes the receivers, which then see that the meter has stopped.
     lanes.iter().for_each(|(lane, _)| drop(lane.stream.shutdown()));
     Ok(histogram())
 }
 
-/// Lets this thread's sleeps end on time: by default the kernel may add 50 microseconds. Best effort.
+/// Reduces this thread's timer slack so that sleeps end on time. By default the kernel may add 50 microseconds. Errors are ignored.
 fn sharpen_timer() {
     let thread = fs::read_link("/proc/thread-self").ok();
     if let Some(id) = thread.as_deref().and_then(|path| path.file_name()?.to_str()) {
@@ -200,7 +204,7 @@ fn sharpen_timer() {
     }
 }
 
-/// Takes the answers of one connection.
+/// Receives the responses of one connection.
 struct Receiver {
     stream: Blocking,
     broker: String,
@@ -211,7 +215,7 @@ struct Receiver {
     bytes: u64,
     meter: Arc<Meter>,
     check: Check,
-    /// If false, a consumer times the records.
+    /// Whether this receiver records latencies. If false, an end-to-end consumer records them.
     times_answers: bool,
 }
 
@@ -221,7 +225,7 @@ impl Receiver {
         let mut answered = 0;
         while let Some(frame) = self.frame()? {
             let now = Instant::now();
-            // Correlation ids count up with the records, and wrap.
+            // Correlation ids increase by one per record, and wrap around.
             let expected = i32::from_be_bytes(u32::try_from(answered & 0xffff_ffff).expect("masked").to_be_bytes());
             (self.check)(frame, self.version, expected, &self.broker)?;
             if self.times_answers && self.meter.measures() {
@@ -230,7 +234,8 @@ impl Receiver {
             self.meter.count(1, self.bytes);
             answered += 1;
         }
-        // Records without an answer count with their time so far.
+
+        // Count each unacknowledged record with the time that it has waited so far.
         let now = Instant::now();
         let unanswered = if self.times_answers { self.sent.load(Ordering::Acquire) } else { 0 };
         for number in answered..unanswered {
@@ -239,7 +244,7 @@ impl Receiver {
         Ok(times)
     }
 
-    /// Reads the next answer; `None` when the load is over.
+    /// Reads the next response frame. Returns `None` when the run is over.
     fn frame(&mut self) -> Result<Option<Bytes>, Failure> {
         let mut front = [0; SIZE_BYTES];
         if let Err(source) = self.stream.read_exact(&mut front) {
@@ -247,7 +252,7 @@ impl Receiver {
         }
         let size = response_size(front).map_err(|source| ClientError::Frame { broker: self.broker.clone(), source })?;
         if size > ANSWER_MAX_BYTES {
-            let problem = format!("an answer of {size} bytes to a produce");
+            let problem = format!("the Produce response is too large: {size} bytes");
             return Err(Failure::Data { what: self.broker.clone(), problem });
         }
         let mut frame = vec![0; size];

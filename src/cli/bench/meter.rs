@@ -1,7 +1,6 @@
-//! Counts what a load does, and prints the result.
+//! Collects the counters and latencies of a benchmark, and prints the result.
 //!
-//! Workers count into atomics and look at the phase. One watcher prints a line each second, and gives up when no
-//! answers come any more. It samples the counters after the warm-up and at the end: the difference is the result.
+//! Workers update atomic counters and poll the current phase. One monitor thread prints a progress line each second, and fails the run if responses stop arriving. It samples the counters after the warm-up and at the end, and reports the difference.
 
 use std::io;
 use std::process;
@@ -18,31 +17,31 @@ use crate::cli::connect::{Connect, Failure, Format, print_json, print_text, seco
 use crate::cli::value;
 use crate::config::lenient;
 
-/// The phases after the warm-up, which is 0.
+/// The values of `Meter::phase` that follow the warm-up phase, which is 0.
 const MEASURING: u8 = 1;
 const STOPPING: u8 = 2;
 
-/// The time between two looks at the workers.
+/// The interval at which the monitor polls the workers.
 const LOOK: Duration = Duration::from_millis(10);
-/// Times above this are counted as this.
+/// The largest latency that a histogram records. Longer latencies are clamped to it.
 const HISTOGRAM_MAX_NS: u64 = 600_000_000_000;
 
-/// What all loads are asked for.
+/// The duration and reporting flags that the benchmarks share.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Timing {
-    /// Measure for so many seconds.
+    /// The duration of the measurement.
     #[arg(long, value_name = "SECONDS", default_value = "20", value_parser = seconds)]
     pub(super) seconds: Duration,
-    /// Run for so many seconds before that.
+    /// The duration of the warm-up before the measurement.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = warmup)]
     pub(super) warmup: Duration,
-    /// Report the CPU time and memory of these processes: the brokers.
+    /// Report the CPU time and memory of these broker processes.
     #[arg(long, value_name = "PID,...", value_delimiter = ',', value_parser = value::number(1, u32::MAX))]
     pub(super) broker_pid: Vec<u32>,
-    /// No line each second on stderr.
+    /// Do not print a progress line to stderr each second.
     #[arg(short, long)]
     pub(super) quiet: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }
@@ -66,24 +65,24 @@ impl Meter {
         self.phase.store(STOPPING, Ordering::Relaxed);
     }
 
-    /// When the workers were told to end, if they were.
+    /// Returns the time at which the meter was stopped, or `None` if it is still running.
     pub(super) fn stopped(&self) -> Option<Instant> {
         self.stopped.get().copied()
     }
 
-    /// Counts an answer of the broker, with the records and bytes of the batches that it stands for.
+    /// Counts one broker response, with the records and batch bytes that it covers.
     pub(super) fn count(&self, records: u64, bytes: u64) {
         self.records.fetch_add(records, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.answers.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether the workers are to go on.
+    /// Returns whether the workers should keep running.
     pub(super) fn runs(&self) -> bool {
         self.phase.load(Ordering::Relaxed) != STOPPING
     }
 
-    /// Whether times count now: the warm-up is over.
+    /// Returns whether latencies should be recorded, which is the case between the warm-up and the end of the run.
     pub(super) fn measures(&self) -> bool {
         self.phase.load(Ordering::Relaxed) == MEASURING
     }
@@ -104,7 +103,7 @@ impl Meter {
     }
 }
 
-/// The counters at one moment.
+/// A snapshot of the counters.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Instant,
@@ -115,37 +114,39 @@ struct Sample {
     broker_cpu: Duration,
 }
 
-/// The times of one worker, in nanoseconds.
+/// Creates an empty histogram for latencies in nanoseconds.
 pub(super) fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1_000, HISTOGRAM_MAX_NS, 3).expect("the bounds are constants that fit")
+    Histogram::new_with_bounds(1_000, HISTOGRAM_MAX_NS, 3).expect("the constant bounds are valid")
 }
 
 pub(super) fn record(histogram: &mut Histogram<u64>, time: Duration) {
     histogram.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(HISTOGRAM_MAX_NS));
 }
 
-/// A worker: a thread that returns its times when the meter stops.
+/// A worker thread, which returns its latency histogram when the meter stops.
 pub(super) type Worker = JoinHandle<Result<Histogram<u64>, Failure>>;
 
-/// Watches the workers through warm-up and measurement.
+/// Monitors the workers through the warm-up and the measurement, and returns the result.
 ///
 /// # Errors
-/// A worker's error, or that no answer came for as long as a broker may take.
+/// Fails if a worker fails, or if no response arrives within the request timeout.
 pub(super) fn watch(
     meter: &Arc<Meter>,
     workers: Vec<Worker>,
     timing: &Timing,
     connect: &Connect,
 ) -> Result<Measured, Failure> {
-    let proc_error = |source| Failure::Io { what: "looking at a process in /proc", source };
+    let proc_error = |source| Failure::Io { what: "reading process statistics from /proc", source };
     let begin = meter.sample(&timing.broker_pid).map_err(proc_error)?;
     let mut progress = Progress { last: begin, moved: begin, second: 0, timing, patience: connect.timeout };
     progress.until(meter, &workers, begin.at + timing.warmup, "warm-up")?;
+
     let from = meter.sample(&timing.broker_pid).map_err(proc_error)?;
     meter.phase.store(MEASURING, Ordering::Relaxed);
     progress.until(meter, &workers, from.at + timing.seconds, "measured")?;
     let to = meter.sample(&timing.broker_pid).map_err(proc_error)?;
     meter.stop();
+
     let mut times = histogram();
     for worker in workers {
         let own = worker.join().map_err(|_| Failure::Usage("a worker panicked".to_owned()))??;
@@ -155,7 +156,7 @@ pub(super) fn watch(
     Ok(Measured { from, to, times, rss_anon: rss_anon.map_err(proc_error)?, brokers: timing.broker_pid.len() })
 }
 
-/// Prints a line each second, and fails when no answer has come for `patience`.
+/// Prints a progress line each second, and fails if no response has arrived for `patience`.
 struct Progress<'a> {
     last: Sample,
     moved: Sample,
@@ -168,7 +169,7 @@ impl Progress<'_> {
     fn until(&mut self, meter: &Meter, workers: &[Worker], end: Instant, phase: &str) -> Result<(), Failure> {
         while Instant::now() < end {
             thread::sleep(LOOK.min(end.saturating_duration_since(Instant::now())));
-            // A worker only ends early when it failed; joining it says how.
+            // A worker exits early only if it has failed. Joining it returns the error.
             if workers.iter().any(JoinHandle::is_finished) {
                 meter.stop();
                 return Ok(());
@@ -181,21 +182,22 @@ impl Progress<'_> {
     }
 
     fn line(&mut self, meter: &Meter, phase: &str) -> Result<(), Failure> {
-        let now = meter.sample(&[]).map_err(|source| Failure::Io { what: "looking at /proc/self", source })?;
+        let now = meter.sample(&[]).map_err(|source| Failure::Io { what: "reading /proc/self", source })?;
         self.second += 1;
         let rate = Rates::between(&self.last, &now);
         if !self.timing.quiet {
             eprintln!(
-                "{:>4} s  {phase}  {:>9.1} MB/s  {:>10.0} records/s  {:>8.0} answers/s",
+                "{:>4} s  {phase}  {:>9.1} MB/s  {:>10.0} records/s  {:>8.0} responses/s",
                 self.second, rate.megabytes, rate.records, rate.answers
             );
         }
+
         self.last = now;
         if now.answers > self.moved.answers {
             self.moved = now;
         } else if now.at - self.moved.at > self.patience {
             let idle = self.patience.as_secs_f64();
-            let problem = format!("no answer from any broker for {idle} s");
+            let problem = format!("no response from any broker for {idle} s");
             return Err(Failure::Data { what: "bench".to_owned(), problem });
         }
         Ok(())
@@ -220,12 +222,12 @@ impl Rates {
     }
 }
 
-/// Converts a counter for divisions. Counters stay far below 2^53.
+/// Converts a counter to `f64`. This is exact, because counters stay far below 2^53.
 fn float(count: u64) -> f64 {
     count as f64
 }
 
-/// The result of a load.
+/// The result of a benchmark run.
 #[derive(Debug)]
 pub(super) struct Measured {
     from: Sample,
@@ -236,10 +238,10 @@ pub(super) struct Measured {
 }
 
 impl Measured {
-    /// Prints the result; as JSON, with the load's settings.
+    /// Prints the result. The JSON format also includes the benchmark's settings.
     ///
     /// # Errors
-    /// If standard output takes no more.
+    /// Fails if writing to standard output fails.
     pub(super) fn print(&self, load: &str, settings: &Value, format: Format) -> Result<(), Failure> {
         match format {
             Format::Json => print_json(&self.json(load, settings)),
@@ -263,6 +265,7 @@ impl Measured {
         let own = self.to.own_cpu - self.from.own_cpu;
         let broker = self.to.broker_cpu - self.from.broker_cpu;
         let seconds = (self.to.at - self.from.at).as_secs_f64();
+
         let mut result = json!({
             "load": load, "settings": settings, "seconds": round(seconds),
             "records": self.to.records - self.from.records, "bytes": self.to.bytes - self.from.bytes,
@@ -289,20 +292,21 @@ impl Measured {
         let json = self.json(load, &Value::Null);
         let number = |key: &str| json[key].as_f64().unwrap_or(f64::NAN);
         let (rate, time) = (number("answers_per_s"), number("seconds"));
-        // Some loads carry no records.
+        // Some benchmarks transfer no records.
         let has_bytes = self.to.bytes > self.from.bytes;
         let mut text = if has_bytes {
             let (bytes, records) = (number("mb_per_s"), number("records_per_s"));
-            format!("{load}: {bytes:.1} MB/s, {records:.0} records/s, {rate:.0} answers/s, measured for {time:.1} s\n")
+            format!("{load}: {bytes:.1} MB/s, {records:.0} records/s, {rate:.0} responses/s, measured for {time:.1} s\n")
         } else {
-            format!("{load}: {rate:.0} answers/s, measured for {time:.1} s\n")
+            format!("{load}: {rate:.0} responses/s, measured for {time:.1} s\n")
         };
         if !self.times.is_empty() {
             let quantiles = self.quantiles().map(|(name, ms)| format!("{name} {ms:.2}")).join("  ");
             text.push_str(&format!("latency ms: {quantiles}\n"));
         }
+
         let mut cpu = |who: &str, prefix: &str| {
-            let (per, what) = if has_bytes { ("gb", "GB") } else { ("1000", "1,000 answers") };
+            let (per, what) = if has_bytes { ("gb", "GB") } else { ("1000", "1,000 responses") };
             let (cores, cost) = (number(&format!("{prefix}_cores")), number(&format!("{prefix}_cpu_s_per_{per}")));
             text.push_str(&format!("{who}: {cores:.2} cores, {cost:.3} CPU-s/{what}\n"));
         };
@@ -315,7 +319,7 @@ impl Measured {
     }
 }
 
-/// Rounds to a thousandth: more digits say nothing.
+/// Rounds to three decimal places. Further digits are not significant.
 fn round(number: f64) -> f64 {
     (number * 1e3).round() / 1e3
 }

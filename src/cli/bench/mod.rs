@@ -1,8 +1,6 @@
-//! `ottla bench ...`: measures any broker that speaks the Kafka protocol.
+//! `ottla bench ...`: benchmarks any broker that speaks the Kafka protocol.
 //!
-//! The load generator shares the machine with the broker, so it does little itself: it builds records in place,
-//! allocates nothing for a record, and has one task per connection. Each record is distinct and does not compress.
-//! Batches get their CRC during the run, and those read are checked. Megabytes are 10^6 bytes of batches with headers.
+//! The load generator shares the machine with the broker, so it is kept cheap: it builds records in place, allocates nothing per record, and uses one task per connection. Every record is distinct and incompressible. CRCs are computed for produced batches during the run, and verified for fetched batches. A megabyte is 10^6 bytes of record batches, including their headers.
 
 mod blocking;
 mod consume;
@@ -25,10 +23,10 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// Measure a broker, or its disk.
+/// Benchmark a broker or its disk.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Any Kafka broker can be measured. MB are 10^6 bytes of record batches; CPU time is user and system."
+    after_help = "Works with any Kafka broker. One MB is 10^6 bytes of record batches. CPU time is user plus system time."
 )]
 pub struct Args {
     #[command(subcommand)]

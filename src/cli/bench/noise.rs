@@ -1,14 +1,14 @@
-//! Bytes that do not compress, faster than the kernel copies them: eight xorshift generators side by side.
+//! Generates incompressible bytes faster than the kernel can copy them, using eight parallel xorshift generators.
 
-/// Lanes of eight bytes; enough for the compiler to use vector registers.
+/// The number of parallel 64-bit generators. Eight are enough for the compiler to use vector registers.
 const LANES: usize = 8;
 
-/// An endless stream of noise. Not for secrets.
+/// An endless stream of pseudorandom bytes. It is not cryptographically secure.
 #[derive(Clone, Debug)]
 pub(super) struct Noise([u64; LANES]);
 
 impl Noise {
-    /// The stream of that seed; no two seeds share one.
+    /// Creates the stream for a seed. Different seeds give different streams.
     pub(super) fn new(seed: u64) -> Self {
         let mut state = seed;
         Self(std::array::from_fn(|_| split_mix(&mut state).max(1)))
@@ -16,7 +16,7 @@ impl Noise {
 
     /// Fills `out` with the stream's next bytes.
     pub(super) fn fill(&mut self, out: &mut [u8]) {
-        // In a local, so that the lanes stay in registers.
+        // Copy the state to a local variable so that it stays in registers.
         let mut lanes = self.0;
         let (blocks, tail) = out.as_chunks_mut::<{ LANES * 8 }>();
         for block in blocks {
@@ -49,7 +49,7 @@ fn write(lanes: &[u64; LANES], block: &mut [u8; LANES * 8]) {
     }
 }
 
-/// Spreads neighbouring seeds over the whole range.
+/// Runs one SplitMix64 step, which spreads adjacent seeds over the whole 64-bit range.
 fn split_mix(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;

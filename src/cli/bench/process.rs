@@ -4,10 +4,10 @@ use std::fs;
 use std::io;
 use std::time::Duration;
 
-/// CPU time of the process so far, user and system, all its threads.
+/// Returns the total user and system CPU time of a process, across all its threads.
 ///
 /// # Errors
-/// If there is no such process, or no `/proc`.
+/// Fails if the process does not exist or `/proc` is unavailable.
 pub(super) fn cpu(pid: u32) -> io::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let ticks = stat_ticks(&stat).ok_or(io::ErrorKind::InvalidData)?;
@@ -15,7 +15,7 @@ pub(super) fn cpu(pid: u32) -> io::Result<Duration> {
     Ok(Duration::from_millis(ticks * 1000 / per_second))
 }
 
-/// utime and stime: the 14th and 15th field. The second, the program's name, may hold spaces and brackets.
+/// Returns the sum of `utime` and `stime`, fields 14 and 15 of a `stat` file. Field 2, the program name, may contain spaces and parentheses.
 fn stat_ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace().skip(11);
@@ -23,10 +23,10 @@ fn stat_ticks(stat: &str) -> Option<u64> {
     next()?.checked_add(next()?)
 }
 
-/// Memory of the process that no file backs, in bytes.
+/// Returns the anonymous resident memory of a process, in bytes.
 ///
 /// # Errors
-/// If there is no such process, or no `/proc`.
+/// Fails if the process does not exist or `/proc` is unavailable.
 pub(super) fn rss_anon(pid: u32) -> io::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let kib = status

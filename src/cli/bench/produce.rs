@@ -1,4 +1,4 @@
-//! `ottla bench produce`: as many batches as the broker takes, a fixed number in flight on each connection.
+//! `ottla bench produce`: produces as fast as the broker allows, with a fixed number of batches in flight per connection.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::protocol::api::ApiKey;
 use crate::protocol::frame::decode_response;
 use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
-/// Room for answers, which are small.
+/// The size of the read buffer. Produce responses are small.
 const READ_BYTES: usize = 16 << 10;
 
-/// Write as fast as the broker takes it.
+/// Measure produce throughput.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla bench produce --broker-pid $(pidof ottla)\n  \
 ottla bench produce --record-size 100 --batch-bytes 16384 --partitions 100 --connections 20 --in-flight 8\n  \
@@ -33,25 +33,25 @@ ottla bench produce --fresh --config retention.bytes=100663296 --config segment.
 pub struct Args {
     #[command(flatten)]
     topic: Topic,
-    /// Bytes of each record's value.
+    /// The size of each record's value.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = value::number(1, 64_u32 << 20))]
     record_size: u32,
-    /// Bytes of each batch, at most.
+    /// The maximum size of each batch.
     #[arg(long, value_name = "BYTES", default_value_t = 65536, value_parser = value::number(100, 64_u32 << 20))]
     batch_bytes: u32,
-    /// Connections; each writes to its share of the partitions in turn.
+    /// The number of connections. Each writes to its assigned partitions round-robin.
     #[arg(long, default_value_t = 8, value_parser = value::number(1, 10_000_u32))]
     connections: u32,
-    /// Requests under way on each connection, one batch each.
+    /// The number of in-flight requests per connection, with one batch each.
     #[arg(long, default_value_t = 4, value_parser = value::number(1, 10_000_u32))]
     in_flight: u32,
-    /// Who must have a record before it counts: all, 1 (the leader) or 0 (nobody).
+    /// The required acknowledgments: all, 1 (the leader only) or 0 (none).
     #[arg(long, default_value = "all", value_parser = acks, allow_hyphen_values = true)]
     acks: i16,
-    /// With a producer id for each connection.
+    /// Produce idempotently, with one producer id per connection.
     #[arg(long)]
     idempotent: bool,
-    /// Threads of the generator.
+    /// The number of load generator threads.
     #[arg(long, value_parser = value::number(1, usize::MAX))]
     threads: Option<usize>,
     #[command(flatten)]
@@ -86,6 +86,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         let topic = args.topic.ready(&mut client).await?;
         shares(&client, &topic, args.topic.partitions, connections)
     })?;
+
     let settings = Settings {
         topic: args.topic.topic.clone(),
         record_bytes: args.record_size as usize,
@@ -100,12 +101,13 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let job = |(at, share)| Job {
         share,
         settings: settings.clone(),
-        seed: seed ^ u64::try_from(at).expect("a connection's number"),
+        seed: seed ^ u64::try_from(at).expect("a connection index fits in u64"),
         meter: Arc::clone(&meter),
     };
     let jobs = shares.into_iter().enumerate().map(job).collect();
     let threads = threads(args.threads, connections);
     let workers = start(threads, jobs, drive)?;
+
     let measured = watch(&meter, workers, &args.timing, &args.connect)?;
     let settings = json!({
         "record_size": args.record_size, "batch_bytes": args.batch_bytes, "connections": args.connections,
@@ -115,7 +117,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     measured.print("produce", &settings, args.timing.format)
 }
 
-/// A seed that no other run has.
+/// Returns a seed derived from the current time, so that each run gets a different one.
 pub(super) fn seed() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos() & u128::from(u64::MAX)).expect("masked to 64 bits") << 16
@@ -137,6 +139,7 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
     };
     let frames = ProduceFrames::new(&shape, &job.share.partitions, Noise::new(job.seed))
         .map_err(|source| ClientError::Encode { broker: job.share.broker.address.clone(), source })?;
+
     let (times, sent, buffer) = (histogram(), VecDeque::new(), BytesMut::with_capacity(READ_BYTES));
     let mut load = Load { job: &job, stream, version, frames, sent, buffer, next_answer: 0, times };
     load.run().await?;
@@ -157,13 +160,13 @@ async fn producer_id(connection: &mut Connection, timeout: Duration) -> Result<(
     }
 }
 
-/// The load on one connection.
+/// The state of one producing connection.
 struct Load<'a> {
     job: &'a Job,
     stream: Stream,
     version: i16,
     frames: ProduceFrames,
-    /// When each request under way was sent.
+    /// The send time of each in-flight request.
     sent: VecDeque<Instant>,
     buffer: BytesMut,
     next_answer: i32,
@@ -181,7 +184,8 @@ impl Load<'_> {
                 self.receive().await?;
             }
         }
-        // Waits for all answers at the end, so that the next load starts on an idle broker.
+
+        // Drain all pending responses, so that the next benchmark starts on an idle broker.
         let (after, broker) = (self.job.settings.timeout, self.job.share.broker.address.clone());
         let drained = tokio::time::timeout(after, async {
             while !self.sent.is_empty() {
@@ -201,13 +205,14 @@ impl Load<'_> {
         self.stream.flush().await.map_err(|source| self.io(source))
     }
 
-    /// Waits for bytes, and takes all answers that are complete then.
+    /// Waits for data, and processes all complete responses in the buffer.
     async fn receive(&mut self) -> Result<(), Failure> {
         self.buffer.reserve(READ_BYTES);
         if self.stream.read_buf(&mut self.buffer).await.map_err(|source| self.io(source))? == 0 {
             let broker = self.job.share.broker.address.clone();
             return Err(ClientError::Closed { broker, api: ApiKey::Produce }.into());
         }
+
         let now = Instant::now();
         let mut answers = 0;
         while let Ok(frame) = take_frame(&mut self.buffer).map_err(|source| self.frame_error(source))? {
@@ -244,7 +249,7 @@ impl Load<'_> {
     }
 }
 
-/// Fails unless the frame is the answer that is due and says that everything was written.
+/// Checks that a Produce response has the expected correlation id and no partition errors.
 pub(super) fn check_produced(frame: Bytes, version: i16, expected: i32, broker: &str) -> Result<(), Failure> {
     let broker = || broker.to_owned();
     let (got, response): (i32, ProduceResponse) =
@@ -256,7 +261,7 @@ pub(super) fn check_produced(frame: Bytes, version: i16, expected: i32, broker: 
     match partitions.find(|partition| partition.error_code.is_error()) {
         None => Ok(()),
         Some(partition) => Err(ClientError::Refused {
-            what: format!("Produce to partition {} refused by broker {}", partition.index, broker()),
+            what: format!("Produce to partition {} rejected by broker {}", partition.index, broker()),
             code: partition.error_code,
             message: partition.error_message.as_deref().map(ToOwned::to_owned),
         }

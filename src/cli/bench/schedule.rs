@@ -1,8 +1,8 @@
-//! When each record of a load at a fixed rate is due.
+//! Computes the send time of each record in a fixed-rate benchmark.
 
 use std::time::{Duration, Instant};
 
-/// When each record is due.
+/// The send schedule of a fixed-rate benchmark.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Schedule {
     start: Instant,
@@ -11,13 +11,13 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// A schedule of `rate` records a second over all lanes, from now on.
+    /// Creates a schedule that starts now and sends `rate` records per second across `lanes` connections.
     pub(super) fn new(rate: u32, lanes: usize) -> Self {
         let lanes = u64::try_from(lanes).expect("a number of connections");
         Self { start: Instant::now(), rate: rate.into(), lanes }
     }
 
-    /// Returns when record `number` of a lane is due. The lanes take turns.
+    /// Returns the scheduled send time of record `number` on connection `lane`. Connections send round-robin.
     pub(super) fn due(&self, lane: u64, number: u64) -> Instant {
         let turn = u128::from(number * self.lanes + lane);
         let nanos = turn * 1_000_000_000 / u128::from(self.rate);

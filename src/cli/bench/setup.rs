@@ -1,4 +1,4 @@
-//! Prepares a load: its topic, which connection goes to which partitions, and the threads.
+//! Sets up a benchmark: creates the topic, assigns partitions to connections, and starts the worker threads.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,25 +21,25 @@ use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
-/// How long to wait until the preferred replicas lead.
+/// How long to wait for the preferred replicas to become leaders.
 const SETTLED_WITHIN: Duration = Duration::from_secs(20);
 
-/// The topic that a load writes to.
+/// The flags for the topic that a benchmark writes to.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Topic {
-    /// The topic; created if it is not there.
+    /// The topic. It is created if it does not exist.
     #[arg(long, default_value = "ottla-bench", value_parser = value::topic)]
     pub(super) topic: String,
-    /// How many of its partitions are written to.
+    /// The number of partitions to write to.
     #[arg(short, long, default_value_t = 8, value_parser = value::number(1, i32::MAX))]
     pub(super) partitions: i32,
-    /// Replicas of each partition when it is created; left out, the broker's default.
+    /// The replication factor, if the topic is created. Defaults to the broker's default.
     #[arg(short, long, default_value_t = -1, hide_default_value = true, value_parser = value::number(-1, i16::MAX))]
     pub(super) replication_factor: i16,
-    /// A configuration of the topic when it is created; may be repeated.
+    /// A topic config to set if the topic is created. May be repeated.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
     pub(super) config: Vec<(String, String)>,
-    /// Delete the topic first if it is there.
+    /// Delete the topic first if it exists.
     #[arg(long)]
     pub(super) fresh: bool,
 }
@@ -55,23 +55,25 @@ impl Topic {
                 }
             }
         }
+
         self.create(client).await?;
         let topic = client.topic(&self.topic, true).await?;
         let count = topic.partitions.len();
         if i32::try_from(count).is_ok_and(|count| count < self.partitions) {
             let (name, wanted) = (&self.topic, self.partitions);
             return Err(Failure::Usage(format!(
-                "topic {name} has {count} partitions, not {wanted}: --fresh makes it anew"
+                "topic {name} has {count} partitions, not {wanted}: use --fresh to re-create it"
             )));
         }
+
         let topic = self.settled(client, topic).await?;
         lead(client, &topic).await?;
         Ok(topic)
     }
 
-    /// Waits until the preferred replicas lead, if their brokers are up.
+    /// Waits until each partition is led by its preferred replica, if that replica's broker is up.
     ///
-    /// Leadership returns to them some time after an election, but a load stays with the leaders of its start.
+    /// Leadership moves back to the preferred replicas some time after an election, but a benchmark keeps using the leaders that it started with.
     async fn settled(
         &self,
         client: &mut Client,
@@ -107,6 +109,7 @@ impl Topic {
             timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
             validate_only: false,
         };
+
         let until = Instant::now() + client.timeout();
         loop {
             let response = client.ask_controller(&request).await?;
@@ -127,7 +130,7 @@ impl Topic {
     }
 }
 
-/// Waits until the leaders of a new topic know that they lead it: metadata may name them before.
+/// Waits until the leaders of a new topic accept requests. Metadata may list a broker as leader before that broker knows about it.
 async fn lead(client: &mut Client, topic: &MetadataResponseTopic) -> Result<(), ClientError> {
     let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
     let until = Instant::now() + client.timeout();
@@ -143,15 +146,15 @@ fn refused(verb: &str, topic: &str, code: ErrorCode, message: Option<&str>) -> C
     ClientError::Refused { what: format!("{verb} topic {topic}"), code, message: message.map(ToOwned::to_owned) }
 }
 
-/// What one connection works on: partitions of one leader.
+/// The partitions assigned to one connection. They all have the same leader.
 #[derive(Clone, Debug)]
 pub(super) struct Share {
-    /// The leader.
+    /// The leader of the partitions.
     pub(super) broker: Endpoint,
     pub(super) partitions: Vec<i32>,
 }
 
-/// Deals the partitions out: each partition gets at least one connection, and each connection has one leader.
+/// Assigns partitions to connections. Each partition gets at least one connection, and each connection goes to a single leader.
 pub(super) fn shares(
     client: &Client,
     topic: &MetadataResponseTopic,
@@ -163,9 +166,10 @@ pub(super) fn shares(
         leaders.entry(partition.leader_id).or_default().push(partition.partition_index);
     }
     if connections < leaders.len() {
-        let problem = format!("{} brokers lead the partitions: as many connections are needed at least", leaders.len());
+        let problem = format!("{} brokers lead the partitions: use at least that many connections", leaders.len());
         return Err(Failure::Usage(problem));
     }
+
     let dealt = deal(leaders.values(), connections);
     let addresses: Vec<&String> = leaders.keys().filter_map(|leader| client.brokers().get(leader)).collect();
     if addresses.len() < leaders.len() {
@@ -200,13 +204,13 @@ pub(super) fn runtime() -> Result<Runtime, Failure> {
     Builder::new_current_thread().enable_all().build().map_err(|source| Failure::Io { what: "starting", source })
 }
 
-/// Returns the number of threads for a load: two keep up with a broker that shares two cores with them.
+/// Returns the number of load generator threads. Two threads are enough to keep up with a broker that shares two cores with them.
 pub(super) fn threads(asked: Option<usize>, connections: usize) -> usize {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     asked.unwrap_or(cores.div_ceil(2).max(2)).clamp(1, connections.max(1))
 }
 
-/// Starts the threads, deals the jobs out to them, and runs each job as a task of its thread.
+/// Starts the worker threads and distributes the jobs among them. Each job runs as a task on its thread.
 pub(super) fn start<J, F, R>(threads: usize, jobs: Vec<J>, drive: F) -> Result<Vec<Worker>, Failure>
 where
     J: Send + 'static,
@@ -217,6 +221,7 @@ where
     for (at, job) in jobs.into_iter().enumerate() {
         dealt[at % threads].push(job);
     }
+
     let spawn = |jobs: Vec<J>| {
         let drive = drive.clone();
         let builder = thread::Builder::new().name("bench".to_owned());

@@ -1,6 +1,6 @@
-//! `ottla bench transactions`: producers that each commit one transaction after another.
+//! `ottla bench transactions`: runs producers that each commit transactions back to back.
 //!
-//! They send as `ottla produce` does, with one batch of a partition under way at a time.
+//! The producers send like `ottla produce`, with at most one batch in flight per partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,30 +22,30 @@ use crate::protocol::compression::Compression;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::record::NewRecord;
 
-/// A batch takes no more records once it has so many bytes.
+/// The size at which a batch is considered full.
 const BATCH_BYTES: usize = 256 << 10;
-/// The default of Kafka's clients.
+/// The default transaction timeout of Kafka clients.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Commit transactions as fast as the brokers take them, and time each commit.
+/// Measure transaction throughput and commit latency.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla bench transactions --records 100 --producers 8\n  \
 ottla bench transactions --records 1 --producers 1 --transaction-version 1\n\n\
-An answer is a committed transaction. Latency is that of EndTxn, after all records are acknowledged.\n\
+Each response is one committed transaction. Latency is measured for EndTxn, after all records are acknowledged.\n\
 The transactional ids are ottla-bench/TOPIC/0, ottla-bench/TOPIC/1 and so on.")]
 pub struct Args {
     #[command(flatten)]
     topic: Topic,
-    /// Records in each transaction; they are spread evenly over the partitions.
+    /// The number of records per transaction. They are spread evenly over the partitions.
     #[arg(long, default_value_t = 100, value_parser = value::number(1, 10_000_000_u32))]
     records: u32,
-    /// Bytes of each record's value.
+    /// The size of each record's value.
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = value::number(1, 512_usize << 10))]
     record_size: usize,
-    /// Producers, each with its own transactional id and connections.
+    /// The number of producers, each with its own transactional id and connections.
     #[arg(long, default_value_t = 8, value_parser = value::number(1, 1000_u16))]
     producers: u16,
-    /// The newest protocol of transactions to use, if the cluster has it: 1 or 2 (KIP-890).
+    /// The highest transaction protocol version to use, if the cluster supports it: 1 or 2 (KIP-890).
     #[arg(long, value_name = "VERSION", default_value_t = 2, value_parser = value::number(1, 2_u8))]
     transaction_version: u8,
     #[command(flatten)]
@@ -60,7 +60,7 @@ impl Args {
     }
 }
 
-/// What all producers share.
+/// The state shared by all producers.
 struct Load {
     args: Args,
     topic: MetadataResponseTopic,
@@ -84,7 +84,7 @@ async fn prepare(args: &Args) -> Result<Load, Failure> {
     let mut client = args.connect.client().await?;
     let topic = args.topic.ready(&mut client).await?;
     let is_v2 = args.transaction_version == 2 && client.any().await?.has_transactions_v2();
-    // A cluster makes its coordinators for its first producer, which is not to be measured.
+    // The cluster creates its transaction coordinators for the first producer. Trigger that now, so that it is not measured.
     Transactor::start(&mut client, &args.id(0), TRANSACTION_TIMEOUT, is_v2).await?;
     Ok(Load { args: args.clone(), topic, is_v2, meter: Arc::default() })
 }
@@ -95,6 +95,7 @@ async fn drive((load, number): (Arc<Load>, u16)) -> Result<Histogram<u64>, Failu
     sender.become_transactional(&args.id(number), TRANSACTION_TIMEOUT, *is_v2).await?;
     let (noise, value) = (Noise::new(seed() ^ u64::from(number)), vec![0; args.record_size]);
     let mut writer = Writer { sender, noise, value, partition: number.into() };
+
     let mut times = histogram();
     while meter.runs() {
         let bytes = writer.write(args.records, args.topic.partitions).await?;
@@ -108,7 +109,7 @@ async fn drive((load, number): (Arc<Load>, u16)) -> Result<Histogram<u64>, Failu
     Ok(times)
 }
 
-/// Makes one producer's records.
+/// Generates and sends one producer's records.
 struct Writer {
     sender: Sender,
     noise: Noise,
@@ -118,7 +119,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes records to the partitions in turn. Returns the bytes of their batches when all are acknowledged.
+    /// Writes records to the partitions round-robin, and waits until all are acknowledged. Returns the total size of the batches.
     async fn write(&mut self, records: u32, partitions: i32) -> Result<u64, Failure> {
         let (mut batches, mut bytes, timestamp) = (BTreeMap::new(), 0, now_ms());
         for left in (0..records).rev() {

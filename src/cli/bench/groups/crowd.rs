@@ -1,4 +1,4 @@
-//! `ottla bench groups crowd`: many members join one group, stay, and vanish. Times the heartbeats of other groups.
+//! `ottla bench groups crowd`: many members join one group, stay for a while, and disconnect without leaving. Meanwhile, the benchmark measures the heartbeat latency of other groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,38 +23,40 @@ use crate::protocol::messages::DescribeGroupsRequest;
 use crate::protocol::value::Text;
 use crate::sync::Mutex;
 
-/// Connections opened at the same time.
+/// The number of connections opened concurrently.
 const OPENING: usize = 128;
-/// The heartbeat interval of the crowd: the default of Kafka's clients.
+/// The heartbeat interval of the large group's members, which is the default of Kafka clients.
 const HEARTBEAT: Duration = Duration::from_secs(3);
-/// The heartbeat interval of the watched members.
+/// The heartbeat interval of the members whose latency is measured.
 const WATCHED_HEARTBEAT: Duration = Duration::from_millis(5);
-/// The pause between two looks at the group.
+/// The interval for polling the group's state.
 const LOOK: Duration = Duration::from_millis(50);
 /// The state of a group without members.
 const EMPTY: &str = "Empty";
 
-/// Have many members join one group, and vanish; time the heartbeats of other groups meanwhile.
+/// Measure how a very large group affects other groups.
+///
+/// Many members join one group and then disconnect without leaving. Meanwhile, the heartbeat latency of other groups is measured.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
     topic: Topic,
-    /// Members, each on a connection of its own.
+    /// The number of members, each with its own connection.
     #[arg(long, default_value_t = 1000, value_parser = value::number(1, 100_000_u32))]
     members: u32,
-    /// How long they stay once each has a share.
+    /// How long the members stay after all of them have an assignment.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     stay: Duration,
-    /// For how long a member may be silent.
+    /// The session timeout of the members.
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     session: Duration,
-    /// Give up when they have not all got a share after so many seconds.
+    /// Fail if not all members have an assignment after this time.
     #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = seconds)]
     patience: Duration,
-    /// Report the memory of this process: the broker.
+    /// Report the memory of this broker process.
     #[arg(long, value_name = "PID", value_parser = value::number(1, u32::MAX))]
     broker_pid: Option<u32>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -62,7 +64,7 @@ pub struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
-    // Java hashes "Aa" and "BB" alike, so these groups have one coordinator, however many there are; "Ab" has another.
+    // "Aa" and "BB" have the same Java hash code, so those two groups share a coordinator for any number of coordinators. "Ab" maps to a different coordinator.
     let name = |tail: &str| format!("bench-{:x}-{tail}", crate::cli::bench::produce::seed());
     let base = name("");
     let group = |tail: &str| format!("{base}{tail}");
@@ -72,10 +74,12 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         let broker = coordinator(&mut client, &group("Aa")).await?;
         Ok::<_, Failure>((topic, broker))
     })?;
+
     let watched = [("same_coordinator", group("BB")), ("other_coordinator", group("Ab"))];
     let member = |group: &str| Member::new(group, &topic, args.session);
     let watchers = watched.map(|(what, group)| (what, Watcher::start(&broker, member(&group), args.patience)));
     let told = runtime()?.block_on(crowd(args, &broker, &member(&group("Aa")), &watchers));
+
     let mut times = serde_json::Map::new();
     for (what, watcher) in watchers {
         times.insert(what.to_owned(), watcher.finish()?);
@@ -93,17 +97,17 @@ async fn coordinator(client: &mut Client, group: &str) -> Result<Endpoint, Failu
     Ok(client.endpoint(client.brokers().get(&id).map_or("", String::as_str)))
 }
 
-/// What all members of the crowd share.
+/// The state shared by all members of the large group.
 #[derive(Debug, Default)]
 struct Crowd {
-    /// How many members have their partitions, by generation.
+    /// The number of members that have an assignment, by generation.
     settled: Mutex<BTreeMap<i32, u32>>,
     joins: std::sync::atomic::AtomicU64,
     stop: AtomicBool,
 }
 
 impl Crowd {
-    /// How many members have their partitions in the newest generation.
+    /// Returns the number of members that have an assignment in the latest generation.
     fn settled(&self) -> u32 {
         self.settled.lock().last_key_value().map_or(0, |(_, count)| *count)
     }
@@ -118,16 +122,18 @@ type Watchers = [(&'static str, Watcher); 2];
 async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watchers) -> Result<Value, Failure> {
     let memory = || args.broker_pid.map(|pid| proc::rss_anon(pid).map(|bytes| bytes / 1_000_000));
     let memory =
-        || memory().transpose().map_err(|source| Failure::Io { what: "looking at a process in /proc", source });
+        || memory().transpose().map_err(|source| Failure::Io { what: "reading process statistics from /proc", source });
     let cpu = || args.broker_pid.map(|pid| proc::cpu(pid).map(|cpu| cpu.as_secs_f64()));
-    let cpu = || cpu().transpose().map_err(|source| Failure::Io { what: "looking at a process in /proc", source });
+    let cpu = || cpu().transpose().map_err(|source| Failure::Io { what: "reading process statistics from /proc", source });
     let phase = |name: &'static str| watchers.iter().for_each(|(_, watcher)| watcher.phase(name));
+
     phase("before");
     sleep(Duration::from_secs(5)).await;
     let before = memory()?;
     phase("connecting");
     let connections = connect(args, broker).await?;
     let connected = memory()?;
+
     phase("joining");
     let (began, cpu_before) = (Instant::now(), cpu()?);
     let crowd = Arc::new(Crowd::default());
@@ -137,7 +143,7 @@ async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watch
     }
     while crowd.settled() < args.members {
         if began.elapsed() > args.patience {
-            let problem = format!("{} of {} members have a share", crowd.settled(), args.members);
+            let problem = format!("{} of {} members have an assignment", crowd.settled(), args.members);
             return Err(Failure::Data { what: format!("group {}", member.group), problem });
         }
         if let Some(ended) = tasks.try_join_next() {
@@ -147,9 +153,11 @@ async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watch
     }
     let join_seconds = began.elapsed().as_secs_f64();
     let (joined, cpu_joined) = (memory()?, cpu()?);
+
     phase("staying");
     sleep(args.stay).await;
     let (stayed, cpu_stayed) = (memory()?, cpu()?);
+
     phase("vanishing");
     crowd.stop.store(true, Ordering::Relaxed);
     // The members are dropped without a LeaveGroup.
@@ -158,6 +166,7 @@ async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watch
     until_empty(args, broker, &member.group).await?;
     let vanish_seconds = began.elapsed().as_secs_f64();
     let cpu_vanished = cpu()?;
+
     phase("after");
     sleep(Duration::from_secs(5)).await;
     let between = |from: Option<f64>, to: Option<f64>| from.zip(to).map(|(from, to)| to - from);
@@ -210,7 +219,7 @@ async fn stay(
     Ok(())
 }
 
-/// Sends heartbeats until the coordinator answers one with an error.
+/// Sends heartbeats until the coordinator returns an error or the benchmark stops.
 async fn beat(
     connection: &mut Connection,
     member: &Member,
@@ -238,16 +247,16 @@ async fn until_empty(args: &Args, broker: &Endpoint, group: &str) -> Result<(), 
             return Ok(());
         }
         if Instant::now() > until {
-            return Err(Failure::Data { what: format!("group {group}"), problem: format!("it is still {state}") });
+            return Err(Failure::Data { what: format!("group {group}"), problem: format!("the state is still {state}") });
         }
         sleep(LOOK).await;
     }
 }
 
-/// Heartbeat times of a phase, by the phase's name.
+/// Heartbeat latencies by phase name.
 type Times = BTreeMap<&'static str, Histogram<u64>>;
 
-/// A member of another group, whose heartbeats are timed from when each was due.
+/// A member of another group, whose heartbeat latency is measured from each heartbeat's scheduled time.
 struct Watcher {
     phase: Arc<Mutex<&'static str>>,
     stop: Arc<AtomicBool>,

@@ -16,35 +16,35 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use crate::protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
 
-/// Requests under way on each connection.
+/// The number of in-flight requests per connection.
 const IN_FLIGHT: usize = 8;
-/// The longest session that Kafka's brokers allow.
+/// The longest session timeout that Kafka brokers allow.
 const SESSION: Duration = Duration::from_secs(1800);
 
-/// Commit so many offsets in so many groups, once; or check that they are committed.
+/// Commit offsets for many groups once, or verify them.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
     topic: Topic,
-    /// Groups.
+    /// The number of groups.
     #[arg(long, default_value_t = 10_000, value_parser = value::number(1, 1_000_000_u32))]
     groups: u32,
-    /// What their names begin with.
+    /// The prefix of the group names.
     #[arg(long, default_value = "fill", value_parser = value::group)]
     prefix: String,
-    /// Offsets of each group, one a partition.
+    /// The number of offsets per group, one per partition.
     #[arg(long, default_value_t = 100, value_parser = value::number(1, 10_000_u32))]
     offsets: u32,
-    /// With a member in each group.
+    /// Join each group with one member.
     #[arg(long)]
     members: bool,
-    /// Commit nothing; read what is committed and compare.
+    /// Verify the committed offsets instead of committing.
     #[arg(long)]
     check: bool,
-    /// Connections.
+    /// The number of connections.
     #[arg(long, default_value_t = 8, value_parser = value::number(1, 1000_u32))]
     connections: u32,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -72,6 +72,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             patience: args.connect.timeout,
         };
         let shares = shares(&mut client, &args.prefix, args.groups, args.connections).await?;
+
         let began = Instant::now();
         let mut tasks = JoinSet::new();
         for share in shares {
@@ -82,6 +83,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         }
         Ok::<_, Failure>(began)
     })?;
+
     let (seconds, offsets) = (began.elapsed().as_secs_f64(), u64::from(args.groups) * u64::from(args.offsets));
     if args.format == Format::Json {
         return print_json(
@@ -118,7 +120,8 @@ async fn fill(connection: &mut Connection, share: &Share, settings: &Settings) -
         taken(connection, &mut under_way, &mut again, IN_FLIGHT, settings).await?;
     }
     taken(connection, &mut under_way, &mut again, 1, settings).await?;
-    // Commits whose coordinator was not ready yet are sent again.
+
+    // Retry the commits whose coordinator was not ready yet.
     for (number, member) in again {
         let until = Instant::now() + settings.patience;
         loop {
@@ -137,7 +140,7 @@ fn commit(member: &Member, number: u32, settings: &Settings) -> OffsetCommitRequ
     member.commit((0..settings.offsets).map(|partition| offset(number, partition)))
 }
 
-/// Takes answers until fewer than `fewer` requests are under way.
+/// Receives responses until the number of in-flight requests is below `fewer`. Commits with a retriable error are added to `again`.
 async fn taken(
     connection: &mut Connection,
     under_way: &mut VecDeque<(u32, Member)>,
@@ -172,10 +175,11 @@ async fn check(connection: &mut Connection, share: &Share, settings: &Settings) 
         for topic in response.groups.iter().flat_map(|group| &group.topics) {
             found.extend(topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset)));
         }
+
         let index = |partition: u32| i32::try_from(partition).unwrap_or(i32::MAX);
         let wanted = (0..settings.offsets).map(|partition| (index(partition), offset(*number, partition)));
         if !wanted.eq(found) {
-            let problem = "other offsets are committed than were".to_owned();
+            let problem = "the committed offsets differ from the expected offsets".to_owned();
             return Err(Failure::Data { what: format!("group {group}"), problem });
         }
     }

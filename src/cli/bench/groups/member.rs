@@ -1,4 +1,4 @@
-//! A minimal member of a group: it joins, sends heartbeats, commits and leaves, and reads no records.
+//! A minimal consumer group member. It joins, sends heartbeats, commits offsets and leaves, but reads no records.
 
 use std::time::Duration;
 
@@ -44,12 +44,12 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// A member that has not joined yet.
+    /// Creates a member that has not joined yet.
     pub(super) fn new(group: &str, topic: &Topic, session: Duration) -> Self {
         Self { group: group.into(), topic: topic.clone(), id: Text::default(), generation: -1, session }
     }
 
-    /// Joins the group and gets this member's partitions. Retries errors that may pass.
+    /// Joins the group and fetches this member's assignment. Retries retriable errors.
     pub(super) async fn enter(&mut self, connection: &mut Connection, patience: Duration) -> Result<(), Failed> {
         let until = Instant::now() + patience;
         loop {
@@ -69,7 +69,7 @@ impl Member {
         self.sync(connection, &joined, patience).await
     }
 
-    /// Sends JoinGroup, and again if the coordinator hands out a member id first. The answer may be an error.
+    /// Sends JoinGroup, and repeats it if the coordinator first returns `MEMBER_ID_REQUIRED`. The response may contain an error.
     pub(super) async fn join(
         &mut self,
         connection: &mut Connection,
@@ -102,7 +102,7 @@ impl Member {
         }
     }
 
-    /// Gets this member's partition. The group's leader sends those of all members, one each.
+    /// Sends SyncGroup to fetch this member's assignment. If this member is the group leader, it assigns one partition to each member.
     pub(super) async fn sync(
         &self,
         connection: &mut Connection,
@@ -141,7 +141,7 @@ impl Member {
         }
     }
 
-    /// A commit of these offsets, for partitions 0 and up; without a member id, if the member has not joined.
+    /// Builds an OffsetCommit request with one offset per partition, starting at partition 0. The member id is empty if the member has not joined.
     pub(super) fn commit(&self, offsets: impl Iterator<Item = i64>) -> OffsetCommitRequest {
         let partition = |(index, offset)| OffsetCommitRequestPartition {
             partition_index: index,
@@ -173,13 +173,13 @@ impl Member {
 
 pub(super) type Failed = ClientError;
 
-/// The first error in the answer to a commit.
+/// Returns the first error code in an OffsetCommit response.
 pub(super) fn committed(response: &OffsetCommitResponse) -> ErrorCode {
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
     codes.into_iter().find(|code| code.is_error()).unwrap_or(ErrorCode::NONE)
 }
 
-/// Whether the coordinator may accept the same request a little later.
+/// Returns whether the coordinator may accept the same request on a retry.
 pub(super) fn is_retriable(code: ErrorCode) -> bool {
     [
         ErrorCode::NOT_COORDINATOR,

@@ -1,7 +1,6 @@
-//! `ottla bench groups ...`: measures how fast the coordinators of groups answer, and what large groups cost.
+//! `ottla bench groups ...`: measures the performance of group coordinators and the cost of large groups.
 //!
-//! The members speak the classic protocol and read no records. Kafka handles one request of a connection at a time,
-//! however many are in flight, so each result names that number.
+//! The members use the classic group protocol and read no records. Kafka handles one request per connection at a time, however many are in flight, so each result reports the number of in-flight requests.
 
 mod crowd;
 mod fill;
@@ -13,7 +12,7 @@ use clap::Subcommand;
 
 use crate::cli::connect::Failure;
 
-/// Measure coordinators of consumer groups.
+/// Benchmark consumer group coordinators.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla bench groups commit --connections 16 --in-flight 4 --broker-pid $(pidof ottla)\n  \
@@ -27,13 +26,13 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Commit offsets as members of groups, as fast as the broker takes them.
+    /// Measure the throughput of offset commits from group members.
     Commit(rate::Args),
-    /// Send heartbeats of members of groups, as fast as the broker takes them.
+    /// Measure the throughput of heartbeats from group members.
     Heartbeat(rate::Args),
-    /// Join groups, take the share and leave again, one member a connection at a time; timed from the join to the
-    /// share. A broker lets the first member of a group wait for others (`groups.initial_rebalance_delay_ms`): set that
-    /// to 0 to see what it can do.
+    /// Measure how fast members join groups.
+    ///
+    /// On each connection, one member at a time joins a group, receives its assignment and leaves. Latency is measured from the join to the assignment. A broker delays the first rebalance of a group (`groups.initial_rebalance_delay_ms`), so set that to 0 to measure the broker's capacity.
     Join(rate::Args),
     Fill(fill::Args),
     Crowd(crowd::Args),

@@ -1,4 +1,4 @@
-//! `ottla bench groups commit|heartbeat|join`: sends as many requests as the coordinators answer.
+//! `ottla bench groups commit|heartbeat|join`: sends requests as fast as the coordinators respond.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::wire::Request;
 
-/// Long, since a member sends only one request in each round of all groups.
+/// The session timeout. It is long because a member sends only one request per pass over all groups.
 const SESSION: Duration = Duration::from_secs(300);
 
-/// Members that join at the same time.
+/// The number of members that join concurrently.
 const ENTERING: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,24 +41,24 @@ impl Load {
     }
 }
 
-/// The load.
+/// The flags of the commit, heartbeat and join benchmarks.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
     topic: Topic,
-    /// Groups, of one member each.
+    /// The number of groups, each with one member.
     #[arg(long, default_value_t = 256, value_parser = value::number(1, 1_000_000_u32))]
     groups: u32,
-    /// Connections; each works for its share of the groups in turn.
+    /// The number of connections. Each serves its assigned groups round-robin.
     #[arg(long, default_value_t = 16, value_parser = value::number(1, 10_000_u32))]
     connections: u32,
-    /// Requests under way on each connection, of different groups. Not for joins.
+    /// The number of in-flight requests per connection, each for a different group. Ignored for joins.
     #[arg(long, default_value_t = 1, value_parser = value::number(1, 10_000_u32))]
     in_flight: u32,
-    /// Offsets in each commit.
+    /// The number of offsets per commit.
     #[arg(long, default_value_t = 1, value_parser = value::number(1, 10_000_u32))]
     offsets: u32,
-    /// Threads of the generator.
+    /// The number of load generator threads.
     #[arg(long, value_parser = value::number(1, usize::MAX))]
     threads: Option<usize>,
     #[command(flatten)]
@@ -79,7 +79,8 @@ struct Job {
 
 pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
     check_offsets(args.offsets, &args.topic)?;
-    // New groups for each run, so that what earlier runs have left is not measured.
+
+    // Use new groups for each run, so that state left by earlier runs does not affect the result.
     let prefix = format!("bench-{:x}", seed());
     let shares = runtime()?.block_on(async {
         let mut client = args.connect.client().await?;
@@ -90,12 +91,13 @@ pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
                 share.groups.iter().map(|(_, group)| Member::new(group, &topic, SESSION)).collect();
             entered.push((share, members));
         }
-        // Members join before anything is timed: a broker lets the first member of a group wait for others.
+        // Join before the measurement starts, because a broker delays the first rebalance of a group.
         if load != Load::Join {
             enter(&mut entered, args.connect.timeout).await?;
         }
         Ok::<_, Failure>(entered)
     })?;
+
     let meter = Arc::new(Meter::default());
     let job = |(share, members)| Job {
         share,
@@ -109,6 +111,7 @@ pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
     let jobs: Vec<Job> = shares.into_iter().map(job).collect();
     let (connections, threads) = (jobs.len(), threads(args.threads, jobs.len()));
     let workers = start(threads, jobs, drive)?;
+
     let measured = watch(&meter, workers, &args.timing, &args.connect)?;
     let settings = json!({
         "groups": args.groups, "connections": connections, "in_flight": args.in_flight, "offsets": args.offsets,
@@ -117,7 +120,7 @@ pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
     measured.print(load.name(), &settings, args.timing.format)
 }
 
-/// Has all members join, many at the same time, each on its own connection. The load may use other connections.
+/// Joins all members to their groups concurrently, each over a temporary connection. The benchmark itself can use other connections.
 async fn enter(shares: &mut [(Share, Vec<Member>)], patience: Duration) -> Result<(), Failure> {
     let mut all: Vec<(Endpoint, &mut Member)> = Vec::new();
     for (share, members) in shares {
@@ -139,6 +142,7 @@ async fn drive(mut job: Job) -> Result<Histogram<u64>, Failure> {
     if job.load == Load::Join {
         return joins(&job, &mut connection, members).await;
     }
+
     let mut at = 0;
     let mut next = || {
         at += 1;
@@ -153,13 +157,14 @@ async fn drive(mut job: Job) -> Result<Histogram<u64>, Failure> {
     } else {
         pipelined(&job, &mut connection, || next().0.heartbeat(), |response| response.error_code).await?
     };
+
     for member in &mut members {
         member.leave(&mut connection, job.patience).await?;
     }
     Ok(times)
 }
 
-/// Keeps `in_flight` requests under way until the meter stops.
+/// Keeps `in_flight` requests in flight until the meter stops.
 async fn pipelined<R: Request>(
     job: &Job,
     connection: &mut Connection,
@@ -176,7 +181,8 @@ async fn pipelined<R: Request>(
         if goes_on && sent.len() < job.in_flight {
             continue;
         }
-        // Waits for all answers at the end, so that the next load starts on an idle broker.
+
+        // After the meter stops, drain all pending responses, so that the next benchmark starts on an idle broker.
         let Some(began) = sent.pop_front() else { return Ok(times) };
         let response = connection.receive::<R>(job.patience).await?;
         let code = code(&response);

@@ -1,4 +1,4 @@
-//! Which connection works on which groups.
+//! Assigns groups to connections.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crate::cli::bench::setup::{Topic, deal};
 use crate::cli::client::{Client, Endpoint};
 use crate::cli::connect::Failure;
 
-/// Checks that the topic has a partition for each offset of a commit. Otherwise the broker would refuse every commit.
+/// Checks that the topic has a partition for each offset in a commit. Otherwise the broker would reject every commit.
 pub(super) fn check_offsets(offsets: u32, topic: &Topic) -> Result<(), Failure> {
     if i64::from(offsets) <= i64::from(topic.partitions) {
         return Ok(());
@@ -15,15 +15,15 @@ pub(super) fn check_offsets(offsets: u32, topic: &Topic) -> Result<(), Failure> 
     Err(Failure::Usage(problem))
 }
 
-/// What one connection works on: groups of one coordinator.
+/// The groups assigned to one connection. They all have the same coordinator.
 pub(super) struct Share {
-    /// The coordinator.
+    /// The coordinator of the groups.
     pub(super) broker: Endpoint,
-    /// The groups' numbers and names.
+    /// The index and name of each group.
     pub(super) groups: Vec<(u32, String)>,
 }
 
-/// Deals the groups out, so that each connection needs only one coordinator.
+/// Assigns groups to connections so that each connection goes to a single coordinator.
 pub(super) async fn shares(
     client: &mut Client,
     prefix: &str,
@@ -34,7 +34,7 @@ pub(super) async fn shares(
     let name = |group: i32| format!("{prefix}-{group}");
     let mut coordinators: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     for group in 0..i32::try_from(groups).unwrap_or(i32::MAX) {
-        // A single broker coordinates all groups: it is asked for the first one only, until its coordinators are ready.
+        // A single broker coordinates all groups. Look up only the first group, which waits until the coordinators are ready.
         let coordinator = match client.brokers().keys().next() {
             Some(only) if client.brokers().len() == 1 && group > 0 => *only,
             _ => client.coordinator(&name(group)).await?,
@@ -42,9 +42,10 @@ pub(super) async fn shares(
         coordinators.entry(coordinator).or_default().push(group);
     }
     if connections < coordinators.len() {
-        let problem = format!("{} brokers coordinate the groups: as many connections are needed", coordinators.len());
+        let problem = format!("{} brokers coordinate the groups: use at least that many connections", coordinators.len());
         return Err(Failure::Usage(problem));
     }
+
     let brokers: Vec<i32> = coordinators.keys().copied().collect();
     let mut shares = Vec::new();
     for (at, groups) in deal(coordinators.values(), connections) {
