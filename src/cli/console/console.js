@@ -1,5 +1,5 @@
-// Pages work without this script. It renews their live parts, follows a topic, and shows a form's error beside it.
-// All markup comes from the server, which escapes it: nothing here makes markup of text.
+// Pages work without this script. It refreshes live sections, tails a topic, and shows form errors inline.
+// All HTML is rendered and escaped by the server. This script never builds HTML from text.
 "use strict";
 
 const RENEW_MS = 2000;
@@ -10,25 +10,25 @@ const FOCUSABLE = "a, button, input, select, [tabindex]";
 const byId = (id) => document.getElementById(id);
 let isPaused = false;
 
-/** Returns the page that the server answers with. Throws the reason if that is an error. */
+/** Fetches and parses a page. Throws the server's error message if the request fails. */
 async function load(url, options = {}) {
-  const unanswered = () => Promise.reject(new Error("The broker that serves this console does not answer."));
+  const unanswered = () => Promise.reject(new Error("The broker that serves this console is not responding."));
   const response = await fetch(url, { signal: AbortSignal.timeout(30000), ...options }).catch(unanswered);
   const text = await response.text().catch(unanswered);
   const page = new DOMParser().parseFromString(text, "text/html");
-  // A change that leads on to a page is made, even if that page is refused.
+  // A redirect means that the change succeeded, even if the target page returns an error.
   if (response.ok || response.redirected) return { page, url: response.url };
   throw new Error((page.getElementById("problem") ?? page.querySelector("h1"))?.textContent ?? text);
 }
 
-/** Runs a step again and again, while the page is seen and not paused. Says so when it fails. */
+/** Runs `step` periodically while the page is visible and not paused. Shows a banner if `step` fails. */
 function repeat(step, everyMs) {
   const [stale, pause] = [byId("stale"), byId("pause")];
   let renewed = new Date();
   pause.hidden = false;
   pause.addEventListener("click", () => {
     isPaused = !isPaused;
-    pause.textContent = isPaused ? "Go on with updates" : "Pause updates";
+    pause.textContent = isPaused ? "Resume updates" : "Pause updates";
   });
   const turn = async () => {
     const began = performance.now();
@@ -37,21 +37,21 @@ function repeat(step, everyMs) {
         await step();
         [renewed, stale.hidden] = [new Date(), true];
       } catch (error) {
-        const text = `This page is as of ${renewed.toISOString().slice(11, 19)} UTC. ${error.message}`;
+        const text = `Last updated at ${renewed.toISOString().slice(11, 19)} UTC. ${error.message}`;
         if (stale.textContent !== text) stale.textContent = text;
         stale.hidden = false;
       }
     }
-    // A page that costs much is asked for less often.
+    // Poll less often if the page is slow to load.
     setTimeout(turn, Math.max(everyMs, 4 * Math.min(performance.now() - began, 2500)));
   };
   setTimeout(turn, everyMs);
 }
 
-/** What a control leads to or does. Its place does not tell: rows come and go. */
+/** Identifies a control by its link, form or label. Its position is not stable, because rows come and go. */
 const identity = (control) => control.href ?? control.form?.innerHTML ?? control.ariaLabel;
 
-/** Replaces what a live part holds, and keeps the reader's selection, focus and place. */
+/** Replaces the content of a live section, preserving the user's selection, focus and scroll position. */
 function replace(part, fresh) {
   const selection = getSelection();
   if (!fresh || part.isEqualNode(fresh) || (!selection.isCollapsed && selection.containsNode(part, true))) return;

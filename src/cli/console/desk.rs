@@ -1,4 +1,4 @@
-//! Takes each request: checks it, finds its session, runs its page with a client, and makes the response.
+//! Dispatches console requests: validates each request, finds its session, runs its page handler with a Kafka client, and builds the response.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -23,18 +23,18 @@ use crate::cli::client::ClientError;
 use crate::cli::connect::Failure;
 use crate::cli::exit::Exit;
 
-/// For how long a page waits for one broker, and a change.
+/// The broker request timeouts for read-only pages and for changes.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// For how long a request may take in all, and its form to arrive.
+/// The timeouts for a whole HTTP request and for receiving its form body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 const FORM_TIMEOUT: Duration = Duration::from_secs(5);
-/// A record of 1 MiB fits, even if each of its bytes is escaped.
+/// The maximum form size. It fits a 1 MiB record even if every byte is percent-encoded.
 const FORM_BYTES_MAX: usize = 4 << 20;
 const FIELDS_MAX: usize = 64;
 const NOTICES_MAX: usize = 64;
 
-/// A page loads nothing from anywhere else, runs no script but its own, and stands in no other page's frame.
+/// The security headers of every response. Pages cannot load external resources, run foreign scripts, or be embedded in a frame.
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -51,11 +51,11 @@ const HEADERS: [(&str, &str); 6] = [
 pub(super) struct Desk {
     site: Rc<Site>,
     sessions: Sessions,
-    /// The sessions of visitors who have not signed in. Strangers do not learn the token of this machine's browser.
+    /// The shared session of anonymous users on this machine. It is separate from `strangers`, the session of all other anonymous users, so that they cannot learn its CSRF token.
     local: Rc<Session>,
     strangers: Rc<Session>,
     sign_in: SignIn,
-    /// What the latest changes have done, by the ids in their URLs. A link cannot make a page say anything else.
+    /// The confirmation messages of recent changes, keyed by the id in the redirect URL. They are kept on the server so that a crafted link cannot put text on a page.
     notices: RefCell<VecDeque<(String, String)>>,
 }
 
@@ -73,7 +73,7 @@ impl Desk {
     }
 
     pub(super) async fn answer(&self, request: Request) -> Response {
-        let late = || (StatusCode::GATEWAY_TIMEOUT, "The brokers have not answered in time.\n").into_response();
+        let late = || (StatusCode::GATEWAY_TIMEOUT, "The brokers did not respond in time.\n").into_response();
         let mut response = timeout(REQUEST_TIMEOUT, self.check(request)).await.unwrap_or_else(|_| late());
         for (name, value) in HEADERS {
             response.headers_mut().insert(name, HeaderValue::from_static(value));
@@ -95,6 +95,7 @@ impl Desk {
         if let Some((kind, text)) = frame::asset(head.uri.path()).filter(|_| !is_change) {
             return ([(header::CONTENT_TYPE, kind)], text).into_response();
         }
+
         let nameless = Rc::clone(if access == Access::Full { &self.local } else { &self.strangers });
         let (session, access) = self.session(&head.headers).map_or((nameless, access), |it| (it, Access::Full));
         let (site, path) = (Rc::clone(&self.site), head.uri.path().to_owned());
@@ -105,6 +106,7 @@ impl Desk {
             visit.fields = fields(head.uri.query().unwrap_or_default().as_bytes());
             return self.route(&visit, false).await;
         }
+
         if !guard::is_own_origin(&self.site, &head.headers) {
             return frame::problem(
                 &visit,
@@ -113,14 +115,15 @@ impl Desk {
             );
         }
         let Some(form) = form(body, access).await else {
-            let why = "Nothing was changed: the form is too large, or has not arrived in time.";
+            let why = "Nothing was changed: the form is too large or did not arrive in time.";
             return frame::problem(&visit, StatusCode::PAYLOAD_TOO_LARGE, why);
         };
         visit.fields = fields(&form);
         if !visit.session.has_token(visit.field("token")) {
-            let why = "Nothing was changed: the page is from before a restart or a sign-in. Load it again.";
+            let why = "Nothing was changed: the page was loaded before a restart or sign-in. Reload the page.";
             return frame::problem(&visit, StatusCode::FORBIDDEN, why);
         }
+
         if visit.path == "/sign-in" {
             let address = head.extensions.get::<ConnectInfo<PeerAddress>>().map(|it| it.0).unwrap_or_default();
             let presence = head.extensions.get().cloned();
@@ -142,6 +145,7 @@ impl Desk {
             ("/sign-out", true) => return sign_in::leave(visit, &self.sessions),
             _ => {}
         }
+
         let Some(route) = routes::find(&visit.path, is_change) else {
             return frame::problem(visit, StatusCode::NOT_FOUND, "There is no such page.");
         };
@@ -151,6 +155,7 @@ impl Desk {
                 false => sign_in::ask(visit, StatusCode::FORBIDDEN),
             };
         }
+
         let outcome = if is_change { self.change(visit, route).await } else { self.look(visit, route).await };
         match outcome {
             Ok(answer) => self.respond(visit, answer),
@@ -158,16 +163,17 @@ impl Desk {
         }
     }
 
-    /// Runs a page with the session's client, or with a new one.
+    /// Runs a read-only page handler with the session's cached client, or with a new client.
     async fn look(&self, visit: &Visit, route: &Route) -> Outcome {
         let mut kept = visit.session.take_client();
         if let Some((client, _)) = &mut kept {
             let before = client.brokers().clone();
-            // Connections to a broker that has gone and come back are dead.
+            // Discard the cached client if a broker may have restarted, because its connections would be dead.
             if client.metadata(Some(&[]), false).await.is_err() || *client.brokers() != before {
                 kept = None;
             }
         }
+
         let (mut client, connected) = match kept {
             Some(kept) => kept,
             None => (self.site.connect(visit.session.login.as_ref(), LOOK_TIMEOUT).await?, Instant::now()),
@@ -178,7 +184,7 @@ impl Desk {
         Ok(answer)
     }
 
-    /// Runs a change with a new client: it is never tried twice, so its connections must be alive.
+    /// Runs a change handler with a new client. Changes are never retried, so they cannot risk a stale connection.
     async fn change(&self, visit: &Visit, route: &Route) -> Outcome {
         let mut client = self.site.connect(visit.session.login.as_ref(), CHANGE_TIMEOUT).await?;
         (route.run)(visit, &mut client).await
@@ -213,6 +219,7 @@ impl Desk {
             self.sessions.end(&visit.session);
             return frame::problem(visit, StatusCode::FORBIDDEN, &format!("Sign in again: {failure}"));
         }
+
         let status = match failure.exit() {
             _ if failure.lacks_right() => StatusCode::FORBIDDEN,
             Exit::Usage => StatusCode::BAD_REQUEST,
@@ -222,13 +229,13 @@ impl Desk {
         };
         let mut why = failure.to_string();
         if failure.lacks_right() {
-            why = format!("{}. An administrator finds out why with `ottla acl why`.", why.trim_end_matches('.'));
+            why = format!("{}. An administrator can find out why with `ottla acl why`.", why.trim_end_matches('.'));
         }
         frame::problem(visit, status, &why)
     }
 }
 
-/// Returns `None` if the form is too large or late. A stranger can only sign in, and is never waited for.
+/// Reads a form body. Returns `None` if it is too large or arrives too late. A user without full access can only submit the sign-in form, so only a small body is accepted. The admin server has already buffered such a body, so the console never waits for it.
 async fn form(body: Body, access: Access) -> Option<Bytes> {
     let fits = match access {
         Access::Full => announced_bytes(&body).is_none_or(|bytes| bytes <= FORM_BYTES_MAX),

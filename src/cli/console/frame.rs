@@ -1,4 +1,4 @@
-//! What stands around every page, and the files that pages load.
+//! The layout shared by all pages, and the static assets that pages load.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -7,7 +7,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::guard::Access;
 use super::visit::Visit;
 
-/// Each section's name, its page, and how the paths of its other pages begin.
+/// The navigation sections. Each has a name, a main page, and the path prefixes of its other pages.
 const SECTIONS: [(&str, &str, &[&str]); 9] = [
     ("Overview", "/", &["/broker"]),
     ("Topics", "/topics", &["/topic", "/message", "/produce"]),
@@ -15,14 +15,14 @@ const SECTIONS: [(&str, &str, &[&str]); 9] = [
     ("Partitions", "/partitions", &[]),
     ("Transactions", "/transactions", &[]),
     ("Users", "/users", &[]),
-    ("Rights", "/acls", &[]),
+    ("ACLs", "/acls", &[]),
     ("Quotas", "/quotas", &[]),
     ("Slow requests", "/slow", &[]),
 ];
 
 const ICON: &str = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><circle cx="8" cy="8" r="5.5" fill="none" stroke="#1b7f79" stroke-width="4"/></svg>"##;
 
-/// Returns the type and the text of a file.
+/// Returns the content type and content of a static asset.
 pub(super) fn asset(path: &str) -> Option<(&'static str, &'static str)> {
     match path {
         "/console.css" => Some(("text/css; charset=utf-8", include_str!("console.css"))),
@@ -33,7 +33,7 @@ pub(super) fn asset(path: &str) -> Option<(&'static str, &'static str)> {
 }
 
 pub(super) fn problem(visit: &Visit, status: StatusCode, why: &str) -> Response {
-    page(visit, status, "That did not work", None, &html! { p #problem .problem role="alert" { (why) } })
+    page(visit, status, "Request failed", None, &html! { p #problem .problem role="alert" { (why) } })
 }
 
 pub(super) fn page(visit: &Visit, status: StatusCode, title: &str, notice: Option<&str>, body: &Markup) -> Response {
@@ -49,7 +49,7 @@ pub(super) fn page(visit: &Visit, status: StatusCode, title: &str, notice: Optio
                 script defer src="/console.js" {}
             }
             body {
-                a.skip href="#main" { "Skip to the content" }
+                a.skip href="#main" { "Skip to content" }
                 (top(visit))
                 main #main tabindex="-1" {
                     p #stale .problem role="alert" hidden {}
@@ -72,7 +72,7 @@ fn top(visit: &Visit) -> Markup {
                 a.brand href="/" { "Ottla" }
                 span.quiet { @if visit.access > Access::None { "Cluster " bdi { (site.cluster) } ", seen from broker " (site.broker) } }
                 button #pause type="button" hidden { "Pause updates" }
-                button #theme type="button" hidden { "Dark or light" }
+                button #theme type="button" hidden { "Toggle theme" }
                 @if let Some(login) = &visit.session.login {
                     (visit.any_form("/sign-out", &[], &html! { button { "Sign out " bdi { (login.user) } } }))
                 } @else if site.closed.is_some() || visit.access < Access::Full {

@@ -1,7 +1,6 @@
-//! Decides whether a request is served, and how far a visitor gets who has not signed in.
+//! Decides whether to serve a request, and what access an anonymous user gets.
 //!
-//! A foreign web page can make a browser send requests to this port. It cannot read the answers, unless it makes its
-//! own name point here: the check of `Host` stops that. So it cannot know the token that every change needs.
+//! A page on another site can make a browser send requests to this port, but it can read the responses only through DNS rebinding. The `Host` check prevents that, so such a page cannot learn the CSRF token that every change requires.
 
 use std::net::IpAddr;
 
@@ -10,18 +9,18 @@ use axum::http::{HeaderMap, header};
 
 use super::site::Site;
 
-/// Headers by which a proxy shows itself. Its visitors may be anywhere, though it connects from this machine.
+/// Headers that indicate a proxy. A proxy may connect from this machine on behalf of remote users.
 const OF_PROXIES: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
-/// What the console lets a visitor try. The brokers' ACLs then decide.
+/// The access level that the console grants to a user. The brokers' ACLs apply in addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Access {
-    /// Only to sign in.
+    /// The user can only sign in.
     None,
-    /// To see names, states and numbers.
+    /// The user can view names, states and metrics.
     Look,
-    /// Also to see records, users and their rights, and to change things.
+    /// The user can also view records, users and ACLs, and make changes.
     Full,
 }
 
@@ -29,33 +28,35 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or("?"))
 }
 
-/// The name in `host:port`, in lower case.
+/// Returns the host of `host:port`, in lower case.
 fn name_in(authority: &str) -> Option<String> {
     let parsed: Authority = authority.parse().ok().filter(|_| !authority.contains('@'))?;
     Some(parsed.host().trim_matches(['[', ']']).to_ascii_lowercase())
 }
 
-/// Checks that the request is meant for this console, and returns the access without signing in.
+/// Checks that the request is addressed to this console, and returns the access level for an anonymous user.
 pub(super) fn admit(site: &Site, headers: &HeaderMap) -> Result<Access, String> {
-    let host = text(headers, header::HOST.as_str()).and_then(name_in).ok_or("The request names no host.")?;
+    let host = text(headers, header::HOST.as_str()).and_then(name_in).ok_or("The request has no valid Host header.")?;
     let address = host.parse::<IpAddr>().ok();
     let is_own = site.own_hosts.contains(&host) || site.named_hosts.contains(&host);
     if address.is_none() && host != "localhost" && !is_own {
         return Err(format!(
-            "This console is not served under the name {host}. If it is to be, add it to admin.hosts."
+            "This console is not served under the name {host}. To allow this name, add it to admin.hosts."
         ));
     }
-    // A link may lead here. Anything else that a foreign page asks for could tell it something by the time it takes.
+
+    // Other sites may link here. Any other cross-site request could leak information through its response time.
     if is_from_elsewhere(headers) && text(headers, "sec-fetch-dest") != Some("document") {
-        return Err("This console answers no other site's requests.".to_owned());
+        return Err("This console does not accept cross-site requests.".to_owned());
     }
+
     let is_direct = (host == "localhost" || address.is_some_and(|address| address.is_loopback()))
         && !OF_PROXIES.iter().any(|name| headers.contains_key(*name));
     Ok(match &site.open {
         None => Access::None,
         Some(_) if site.has_token => Access::None,
         Some(_) if site.is_local && is_direct => Access::Full,
-        // A listener that only this machine reaches may have rights that a closed cluster gives to no stranger.
+        // In a secured cluster, a loopback-only listener may have permissions that remote anonymous users must not get.
         Some(open) if !open.is_public && site.knows_users => Access::None,
         Some(_) => Access::Look,
     })
@@ -65,11 +66,11 @@ fn is_from_elsewhere(headers: &HeaderMap) -> bool {
     text(headers, "sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"))
 }
 
-/// Whether a form comes from one of this console's pages, as far as the browser says.
+/// Returns whether a form was submitted from one of this console's pages, according to the browser's headers.
 pub(super) fn is_own_origin(site: &Site, headers: &HeaderMap) -> bool {
     let is_own = |origin: &str| {
         let Some((_, authority)) = origin.split_once("://") else { return false };
-        // A proxy may have put another name into `Host`.
+        // A proxy may have rewritten `Host`, so the names in `admin.hosts` are accepted too.
         text(headers, header::HOST.as_str()).is_some_and(|host| host.eq_ignore_ascii_case(authority))
             || name_in(authority).is_some_and(|name| site.named_hosts.contains(&name))
     };

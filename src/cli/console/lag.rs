@@ -1,6 +1,6 @@
-//! Groups, their offsets, and the ends of partitions: many at once, with one request to each broker.
+//! Fetches groups, committed offsets and partition offsets in bulk, with one request per broker.
 //!
-//! A broker that does not answer leaves a gap, which the page names. The rest is shown.
+//! If a broker does not respond, the page shows a warning and the data from the other brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,20 +18,20 @@ use crate::protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use crate::protocol::messages::{ListGroupsRequest, ListOffsetsRequest, OffsetFetchRequest};
 use crate::protocol::wire::Request;
 
-const NO_HISTORY: &str = "rates, lag over time and slow requests need the right DescribeConfigs on the cluster.";
+const NO_HISTORY: &str = "rates, lag history and slow requests require the DescribeConfigs permission on the cluster.";
 const GROUPS_AT_ONCE: usize = 500;
-/// After so long, the offsets of further groups are left out.
+/// The time budget for fetching committed offsets. Any remaining groups are skipped once it is spent.
 const OFFSETS_WITHIN: Duration = Duration::from_secs(1);
-/// ListOffsets' numbers for the start and the end of a log.
+/// The ListOffsets timestamps that select the start and the end of a log.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
-/// A group, and the broker that coordinates it.
+/// A listed group, with the id of its coordinator broker.
 pub(super) type Listed = (i32, ListedGroup);
 /// Committed offsets by group.
 pub(super) type Offsets = BTreeMap<String, BTreeMap<Partition, i64>>;
 
-/// Where partitions start and end.
+/// The start and end offsets of partitions.
 #[derive(Default)]
 pub(super) struct Bounds(BTreeMap<Partition, (i64, i64)>);
 
@@ -40,13 +40,13 @@ impl Bounds {
         self.0.get(&(topic.to_owned(), partition)).copied()
     }
 
-    /// The offsets between start and end, over all partitions; `None` if one is unknown.
+    /// Returns the number of offsets from start to end, summed over all partitions. Returns `None` if the bounds of any partition are unknown.
     pub(super) fn records(&self, topic: &MetadataResponseTopic) -> Option<i64> {
         let of = |partition| self.of(name_of(topic), partition).map(|(start, end)| end - start);
         topic.partitions.iter().map(|it| of(it.partition_index)).sum()
     }
 
-    /// The lag of these offsets; `None` if that of one is unknown.
+    /// Returns the total lag of the committed offsets, or `None` if the lag of any partition is unknown.
     pub(super) fn lag<'a>(&self, offsets: impl IntoIterator<Item = (&'a Partition, &'a i64)>) -> Option<i64> {
         let lag = |(partition, committed): (&Partition, &i64)| {
             let (start, end) = *self.0.get(partition)?;
@@ -60,11 +60,11 @@ pub(super) fn name_of(topic: &MetadataResponseTopic) -> &str {
     topic.name.as_deref().unwrap_or_default()
 }
 
-/// Asks brokers for a page.
+/// Queries brokers for a page's data, and collects their errors as warnings.
 pub(super) struct Survey<'a> {
     pub(super) client: &'a mut Client,
     pub(super) gaps: Vec<String>,
-    /// Brokers that have not answered. They are not waited for again.
+    /// The brokers that failed to respond. Later queries skip them.
     silent: BTreeSet<i32>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Survey<'a> {
         self.client.brokers().keys().copied().filter(|broker| !self.silent.contains(broker)).collect()
     }
 
-    /// Returns what a broker has told, or notes why it has not.
+    /// Returns a broker's response, or records its error as a warning and returns `None`.
     pub(super) fn note<T>(&mut self, broker: i32, told: Result<T, ClientError>) -> Option<T> {
         let error = match told {
             Ok(told) => return Some(told),
@@ -102,7 +102,7 @@ impl<'a> Survey<'a> {
         answers.into_iter().filter_map(|(broker, told)| Some((broker, self.note(broker, told)?))).collect()
     }
 
-    /// Returns the reports of the brokers that have one.
+    /// Returns the metrics reports of all brokers that provide one.
     pub(super) async fn reports(&mut self) -> BTreeMap<i32, Report> {
         let mut reports = BTreeMap::new();
         for broker in self.brokers() {
@@ -112,7 +112,7 @@ impl<'a> Survey<'a> {
         reports
     }
 
-    /// Returns all groups, by name.
+    /// Returns all groups, sorted by name.
     pub(super) async fn groups(&mut self) -> Vec<Listed> {
         let requests = self.brokers().into_iter().map(|broker| (broker, ListGroupsRequest::default())).collect();
         let mut groups = Vec::new();
@@ -128,20 +128,22 @@ impl<'a> Survey<'a> {
         groups
     }
 
-    /// Returns the offsets of those groups that have any in the wanted topics, and that the visitor may describe.
+    /// Returns the groups' committed offsets in the topics selected by `is_wanted`. Omits groups that have no such offsets or that the user may not describe.
     pub(super) async fn offsets(&mut self, groups: &[Listed], is_wanted: &dyn Fn(&str) -> bool) -> Offsets {
         let (mut offsets, began) = (Offsets::new(), Instant::now());
         for some in groups.chunks(GROUPS_AT_ONCE) {
             if began.elapsed() > OFFSETS_WITHIN {
-                self.gaps.push("there are too many offsets to look at those of all groups".to_owned());
+                self.gaps.push("there are too many offsets to fetch them for all groups".to_owned());
                 break;
             }
+
             let mut requests: BTreeMap<i32, OffsetFetchRequest> = BTreeMap::new();
             for (broker, group) in some {
                 let all =
                     OffsetFetchRequestGroup { group_id: group.group_id.clone(), topics: None, ..Default::default() };
                 requests.entry(*broker).or_default().groups.push(all);
             }
+
             for (broker, response) in self.ask(requests.into_iter().collect()).await {
                 for group in response.groups {
                     if group.error_code.is_error() {
@@ -165,7 +167,7 @@ impl<'a> Survey<'a> {
         offsets
     }
 
-    /// Returns the bounds of the partitions of topics that are known by name only.
+    /// Fetches the metadata of the named topics, and returns the start and end offsets of their partitions.
     pub(super) async fn bounds_by_name(&mut self, names: BTreeSet<&str>) -> Result<Bounds, ClientError> {
         let topics = self.client.metadata(Some(&Vec::from_iter(names)), false).await?.topics;
         Ok(self.bounds(&topics).await)
@@ -188,9 +190,10 @@ impl<'a> Survey<'a> {
                 }
                 let wanted =
                     ListOffsetsPartition { partition_index: it.partition_index, current_leader_epoch: -1, timestamp };
-                asked.last_mut().expect("it was pushed above").partitions.push(wanted);
+                asked.last_mut().expect("the topic was pushed above").partitions.push(wanted);
             }
         }
+
         let mut found = BTreeMap::new();
         for topic in self.ask(requests.into_iter().collect()).await.into_iter().flat_map(|(_, told)| told.topics) {
             let known = topic.partitions.iter().filter(|it| !it.error_code.is_error());
@@ -200,7 +203,7 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// The offsets of one topic among those of a group.
+/// Returns a group's committed offsets for one topic.
 pub(super) fn in_topic<'a>(
     offsets: &'a BTreeMap<Partition, i64>,
     topic: &str,

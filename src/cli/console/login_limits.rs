@@ -10,14 +10,13 @@ use tokio::time::sleep;
 
 use crate::admin::PeerAddress;
 
-/// Concurrent attempts for one user. A failed one keeps its permit for [`FAILURE_DELAY`], so guesses stay below the rate
-/// at which a broker would also slow down that user's clients on this machine.
+/// The maximum number of concurrent login attempts per user. A failed attempt holds its permit for [`FAILURE_DELAY`]. This keeps guesses below the rate at which a broker would also throttle that user's other clients on this machine.
 const ATTEMPTS_PER_USER: usize = 4;
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
-/// Concurrent checks over all addresses. One address gets [`ATTEMPTS_PER_USER`] of them, and its further attempts wait.
+/// The maximum number of concurrent password checks across all addresses. One address can use [`ATTEMPTS_PER_USER`] of them, and its further attempts wait.
 const CHECKS_MAX: usize = 16;
 
-/// Closed when the client no longer waits for the response.
+/// A channel that closes when the HTTP client stops waiting for the response.
 #[derive(Clone)]
 pub(super) struct Presence(pub(super) watch::Receiver<()>);
 
@@ -49,8 +48,7 @@ impl Default for LoginLimits {
 }
 
 impl LoginLimits {
-    /// Runs the check of a login. Returns `None` if this address has too many attempts for this user under way, or
-    /// if the client has gone while it waited.
+    /// Runs a login check within the limits. Returns `None` if this address already has too many attempts in progress for this user, or if the client disconnects while queued.
     pub(super) async fn run<T, E>(
         &self,
         (address, presence): (PeerAddress, Option<Presence>),
@@ -59,7 +57,7 @@ impl LoginLimits {
     ) -> Option<Result<T, E>> {
         let _from_address = self.by_address.of((address, user.to_owned())).try_acquire_owned().ok()?;
         let turn = async {
-            // The user's own attempt from another address queues here, and is not refused.
+            // An attempt from another address, which may be the real user, queues here instead of being rejected.
             let for_user = self.by_user.of(user.to_owned()).acquire_owned().await;
             let for_address = self.checks_by_address.of(address).acquire_owned().await;
             (for_user, (for_address, self.checks.acquire().await))
@@ -70,7 +68,7 @@ impl LoginLimits {
                 None => std::future::pending().await,
             }
         };
-        // So the queue is no longer than the port has connections.
+        // Drop queued attempts whose client has disconnected, so that the port's connection limit bounds the queue.
         let (_for_user, checking) = tokio::select! { biased; () = gone => return None, turn = turn => turn };
 
         let outcome = check.await;

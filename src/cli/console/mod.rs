@@ -1,7 +1,6 @@
-//! The console: pages on the admin port that show the cluster and change it.
+//! The web console on the admin port, for viewing and changing the cluster.
 //!
-//! It is a Kafka client like the commands are, with the rights of its visitor. It has a thread of its own, so that a
-//! large page delays no client of the broker, and a bug in it ends one request only.
+//! Like the CLI, the console is a Kafka client, and it acts with the permissions of the signed-in user. It runs on its own thread, so rendering a large page does not delay the broker's clients, and a bug in a page fails only that request.
 
 mod chart;
 mod desk;
@@ -33,22 +32,23 @@ use crate::config::Config;
 use desk::Desk;
 use site::Site;
 
-/// Requests that may wait: one for each connection of the admin port. Further ones are refused.
+/// The maximum number of queued requests, one per connection of the admin port. Further requests are rejected.
 const QUEUE_MAX: usize = 100;
-/// Requests that are worked on at a time.
+/// The maximum number of requests handled concurrently.
 const REQUESTS_MAX: usize = 16;
 
-/// Serves the console on the broker's admin port, if it has one and is to. The thread ends with that port.
+/// Starts the console if the broker has an admin port and the console is enabled. The thread exits when the admin port closes.
 pub(super) fn start(broker: &Broker, config: &Config) -> io::Result<()> {
     let Some(site) = Site::of(broker, config) else { return Ok(()) };
     let scheme = if site.has_tls { "https" } else { "http" };
     let url = broker.admin_address().map(|address| format!("{scheme}://{address}/"));
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (console, requests) = mpsc::channel(QUEUE_MAX);
     let serve = move || LocalSet::new().block_on(&runtime, serve(site, requests));
     std::thread::Builder::new().name("console".to_owned()).spawn(serve)?;
     broker.mount(console);
-    tracing::info!(url, "the console is served");
+    tracing::info!(url, "serving the console");
     Ok(())
 }
 
@@ -66,7 +66,7 @@ async fn serve(site: Site, mut requests: mpsc::Receiver<(Request, oneshot::Sende
                 let Some((request, answer)) = next else { return };
                 let desk = Rc::clone(&desk);
                 let is_small = announced_bytes(request.body()).is_some_and(|bytes| bytes <= SMALL_BODY_BYTES);
-                // Failed logins are delayed, so they must not take the places of other requests.
+                // Failed logins are delayed, so logins must not use the slots of other requests.
                 let set = if is_small && request.uri().path() == "/sign-in" { &mut logins } else { &mut tasks };
                 set.spawn_local(respond(desk, request, answer));
             }
@@ -83,6 +83,6 @@ async fn respond(desk: Rc<Desk>, mut request: Request, mut answer: oneshot::Send
         () = answer.closed() => drop(is_there),
         response = &mut work => return drop(answer.send(response)),
     }
-    // A change is carried out to its end, even if the browser has gone.
+    // Run the request to completion even if the browser has disconnected, so that a change is not left half done.
     work.await;
 }

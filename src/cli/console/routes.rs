@@ -1,4 +1,4 @@
-//! The paths of the console, and the access that each needs.
+//! The console's routes, and the access level that each requires.
 
 use futures::future::LocalBoxFuture;
 
@@ -25,7 +25,7 @@ macro_rules! route {
     };
 }
 
-/// By GET. None of them changes anything.
+/// The GET routes. They are all read-only.
 static PAGES: &[Route] = &[
     route!("/", Look, overview::show),
     route!("/topics", Look, topics::show),
@@ -47,7 +47,7 @@ static PAGES: &[Route] = &[
     route!("/slow", slow::show),
 ];
 
-/// By POST, with the token of a page.
+/// The POST routes. They all require the session's CSRF token.
 static CHANGES: &[Route] = &[
     route!("/topics/create", topics::create),
     route!("/topic/delete", topic::delete),

@@ -1,4 +1,4 @@
-//! Reads ranges of a topic's partitions, within a budget, and keeps a page of the records that fit a filter.
+//! Scans offset ranges of a topic within a time and byte budget, and keeps one page of the records that match a filter.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,19 +18,19 @@ use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::record::{Record, read_records};
 use crate::protocol::value::Records;
 
-/// Records on one page.
+/// The number of records per page.
 pub(super) const PAGE: usize = 50;
 const FETCH_BYTES: i32 = 2 << 20;
 const PARTITION_BYTES: i32 = 256 << 10;
-/// What the records of one batch may take when decompressed.
+/// The maximum decompressed size of one batch.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 const HEADERS_MAX: usize = 50;
 const HEADER_BYTES_MAX: usize = 1 << 10;
 
-/// Offsets by partition.
+/// Offset ranges by partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 
-/// Which records are wanted.
+/// A record filter on the key and on contained text.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
     key: Option<Vec<u8>>,
@@ -38,11 +38,11 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// Records with exactly this key, and with this text somewhere, in any case. Empty: any.
+    /// Creates a filter for records that have exactly this key and contain this text, ignoring the text's case. An empty argument matches all records.
     pub(super) fn new(key: &str, text: &str) -> Result<Self, Failure> {
         let compiled = || RegexBuilder::new(&regex::escape(text)).case_insensitive(true).size_limit(1 << 20).build();
         let text = (!text.is_empty()).then(compiled).transpose();
-        let text = text.map_err(|_| Failure::Usage("the text to look for is too long".to_owned()))?;
+        let text = text.map_err(|_| Failure::Usage("the search text is too long".to_owned()))?;
         Ok(Self { key: (!key.is_empty()).then(|| key.into()), text })
     }
 
@@ -58,7 +58,7 @@ impl Filter {
     }
 }
 
-/// A record, or as much of it as is shown.
+/// A record, truncated for display.
 #[derive(Debug)]
 pub(super) struct Message {
     pub(super) partition: i32,
@@ -68,35 +68,36 @@ pub(super) struct Message {
     pub(super) value: Option<Stored>,
     pub(super) headers: Vec<(Stored, Option<Stored>)>,
     pub(super) headers_left_out: usize,
-    /// The latest time in its partition so far. Sorted by this, a partition's records stay in their order.
+    /// The largest timestamp seen so far in the record's partition. Sorting by it preserves the offset order within each partition.
     order: i64,
 }
 
-/// What is asked for.
+/// The parameters of a scan.
 #[derive(Debug)]
 pub(super) struct Wanted {
     pub(super) filter: Filter,
-    /// Whether the last records of the ranges are kept, and not the first.
+    /// Whether to keep the last records of the ranges instead of the first.
     pub(super) keeps_last: bool,
-    /// Of each key and value.
+    /// The maximum number of bytes to keep of each key and value.
     pub(super) bytes_max: usize,
-    /// After so long, or so many bytes, no more is fetched.
+    /// The time and byte limits after which the scan stops fetching.
     pub(super) budget: (Duration, usize),
 }
 
-/// A scan, and what it has found.
+/// The state and results of a scan.
 #[derive(Debug)]
 pub(super) struct Scan {
     wanted: Wanted,
-    /// What is left to read. A range ends early if nothing more of it could be on the page.
+    /// The ranges that remain to be read. A range is cut short once none of its remaining records can appear on the page.
     left: Ranges,
     latest: BTreeMap<i32, i64>,
     bytes: usize,
     pub(super) messages: Vec<Message>,
-    /// By partition, the offset next to the page: the next page begins there, or the one before ends there.
+    /// The page boundary in each partition: the offset where the next page starts or, with `keeps_last`, where the previous page ends.
     pub(super) edges: BTreeMap<i32, i64>,
-    /// Records that were looked at, and those that fit and are not on the page.
+    /// The number of records examined.
     pub(super) seen: u64,
+    /// The number of matching records that did not fit on the page.
     pub(super) left_out: i64,
 }
 
@@ -106,7 +107,7 @@ impl Scan {
         Self { wanted, left, latest: BTreeMap::new(), bytes: 0, messages: Vec::new(), edges, seen: 0, left_out: 0 }
     }
 
-    /// Offsets that the budget did not suffice for.
+    /// Returns the number of offsets that have not been read. After a scan, these are the offsets that exceeded the budget.
     pub(super) fn unread(&self) -> i64 {
         self.left.values().map(|range| (range.end - range.start).max(0)).sum()
     }
@@ -145,11 +146,12 @@ impl Scan {
         let what = format!("reading partition {partition} of topic {topic} from offset {from}");
         ClientError::check(&what, data.error_code, None)?;
         let damaged = |problem: String| Failure::Data { what: what.clone(), problem };
+
         let records = data.records.map(Records::into_bytes).unwrap_or_default();
         self.bytes += records.len();
         let mut aborted = Aborted::new(data.aborted_transactions.unwrap_or_default());
         for next in Batches::new(records, from) {
-            // A few bytes may unpack to very many. One batch is always read, so that a scan gets on.
+            // Check the deadline per batch, because a small batch may decompress to a huge one. Always read at least one batch, so that the scan makes progress.
             if self.left[&partition].is_empty() || (self.seen > 0 && Instant::now() > until) {
                 break;
             }
@@ -181,6 +183,7 @@ impl Scan {
         if !self.wanted.filter.fits(record) {
             return;
         }
+
         let order =
             *self.latest.entry(partition).and_modify(|it| *it = record.timestamp.max(*it)).or_insert(record.timestamp);
         let stored = |bytes: &Option<bytes::Bytes>, max| bytes.as_ref().map(|bytes| Stored::new(bytes, max));
@@ -202,7 +205,7 @@ impl Scan {
         }
     }
 
-    /// Keeps one page, and moves the edges so that what is dropped is on the next.
+    /// Trims the results to one page, and moves the page boundaries so that the dropped records appear on the adjacent page.
     fn trim(&mut self) {
         self.messages.sort_by_key(|it| (it.order, it.partition, it.offset));
         let over = self.messages.len().saturating_sub(PAGE);
@@ -224,7 +227,7 @@ impl Scan {
 mod tests {
     use super::*;
 
-    /// Scans partitions of 300 records each, whose times go back and forth.
+    /// Scans three partitions of 300 records each, whose timestamps are not monotonic.
     fn scan(keeps_last: bool, ranges: Ranges) -> Scan {
         let wanted =
             Wanted { filter: Filter::new("", "").unwrap(), keeps_last, bytes_max: 9, budget: (Duration::MAX, 0) };

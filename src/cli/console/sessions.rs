@@ -1,4 +1,4 @@
-//! Visitors who have signed in, and their connections to the brokers. All of it is in memory, and ends with the process.
+//! The sessions of signed-in users and their broker connections. Sessions are kept only in memory, so a restart ends them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,25 +12,25 @@ use tokio::time::Instant;
 
 use crate::cli::client::{Client, Login};
 
-/// For how long connections are used again. After that the brokers check the password anew.
+/// How long broker connections are reused. After that the console reconnects, so the brokers check the password again.
 pub(super) const CLIENT_KEPT: Duration = Duration::from_secs(60);
 const SESSION_KEPT: Duration = Duration::from_secs(8 * 3600);
 const SESSIONS_MAX: usize = 256;
-/// A user's oldest session ends at this many, so that one user does not end those of others.
+/// The maximum number of sessions per user. At this limit the user's own oldest session is evicted, so that one user cannot evict the sessions of others.
 const OF_ONE_USER_MAX: usize = 16;
 
-/// 256 random bits, as a cookie or a URL may hold them.
+/// Returns 256 random bits, encoded for use in a cookie or URL.
 pub(super) fn secret() -> String {
     URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
 }
 
-/// One visitor who has signed in; or all who have not.
+/// The session of one signed-in user, or a session shared by anonymous users.
 pub(super) struct Session {
     pub(super) login: Option<Login>,
-    /// What this session's forms carry.
+    /// The CSRF token that this session's forms must include.
     pub(super) token: String,
     began: Instant,
-    /// A client that no request uses, and when it has connected.
+    /// A cached client that no request is using, and the time at which it connected.
     idle: RefCell<Option<(Client, Instant)>>,
 }
 
@@ -51,23 +51,23 @@ impl Session {
         self.idle.replace(client);
     }
 
-    /// Closes connections that are too old.
+    /// Closes the cached client if it has expired.
     pub(super) fn sweep(&self) {
         self.keep_client(self.take_client());
     }
 
-    /// The console does not know the user of a token, so each token counts as one.
+    /// Returns the key for the per-user session limit. The console does not know which user a bearer token belongs to, so each token counts as a separate user.
     fn user(&self) -> Option<&str> {
         self.login.as_ref().map(|login| if login.user.is_empty() { &*login.secret } else { &*login.user })
     }
 }
 
-/// The sessions by their cookies.
+/// The active sessions, keyed by cookie value.
 #[derive(Default)]
 pub(super) struct Sessions(RefCell<BTreeMap<String, Rc<Session>>>);
 
 impl Sessions {
-    /// Returns the new session's cookie.
+    /// Starts a session and returns its cookie value.
     pub(super) fn begin(&self, login: Login) -> String {
         let (session, cookie, mut all) = (Session::new(Some(login)), secret(), self.0.borrow_mut());
         let has_too_many = all.values().filter(|other| other.user() == session.user()).count() >= OF_ONE_USER_MAX;
@@ -88,7 +88,7 @@ impl Sessions {
         self.0.borrow_mut().retain(|_, other| !Rc::ptr_eq(other, session));
     }
 
-    /// Forgets the passwords of sessions that are over.
+    /// Removes expired sessions, and with them their passwords.
     pub(super) fn sweep(&self) {
         let mut all = self.0.borrow_mut();
         all.retain(|_, session| session.began.elapsed() < SESSION_KEPT);

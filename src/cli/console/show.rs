@@ -1,4 +1,4 @@
-//! Numbers, times, names, tables and controls, as all pages show them. `html!` escapes all text that is put into it.
+//! Formatting helpers for numbers, times, names, tables and form controls. `html!` escapes all interpolated text.
 
 use maud::{Markup, html};
 use time::{Date, Month, OffsetDateTime};
@@ -6,10 +6,10 @@ use time::{Date, Month, OffsetDateTime};
 use super::visit::link;
 use crate::cli::position::Position;
 
-/// What stands where a broker has not told a figure.
+/// The placeholder for a value that no broker has reported.
 pub(super) const UNKNOWN: &str = "?";
 
-/// A number with commas between its thousands.
+/// Formats a number with commas as thousands separators.
 pub(super) fn count(number: impl ToString) -> String {
     let (plain, mut grouped) = (number.to_string(), String::new());
     for (at, digit) in plain.chars().enumerate() {
@@ -25,12 +25,12 @@ pub(super) fn count_if_known(number: Option<i64>) -> String {
     number.map_or_else(|| UNKNOWN.to_owned(), count)
 }
 
-/// "1 topic", "2 topics".
+/// Formats a count with its noun: "1 topic", "2 topics".
 pub(super) fn counted(number: usize, what: &str) -> String {
     format!("{} {what}{}", count(number), if number == 1 { "" } else { "s" })
 }
 
-/// Bytes, in powers of 1,000.
+/// Formats a byte count in decimal units (powers of 1,000).
 pub(super) fn bytes(mut amount: f64) -> String {
     for unit in ["B", "kB", "MB", "GB", "TB"] {
         if amount < 999.5 {
@@ -45,7 +45,7 @@ pub(super) fn bytes(mut amount: f64) -> String {
     format!("{amount:.1} PB")
 }
 
-/// A length of time in its largest fitting unit.
+/// Formats a duration in the largest unit that fits.
 pub(super) fn span(ms: i64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
     let Some((size, unit)) = units.into_iter().find(|(size, _)| ms >= *size) else { return format!("{ms} ms") };
@@ -54,7 +54,7 @@ pub(super) fn span(ms: i64) -> String {
     format!("{amount} {unit}{}", if amount == "1" { "" } else { "s" })
 }
 
-/// A time of day in UTC. What is none stays a number.
+/// Formats a timestamp as a UTC date and time. A negative or out-of-range timestamp is shown as a plain number.
 pub(super) fn time(ms: i64) -> String {
     let Some(at) = OffsetDateTime::from_unix_timestamp(ms / 1000).ok().filter(|_| ms >= 0) else {
         return ms.to_string();
@@ -63,10 +63,10 @@ pub(super) fn time(ms: i64) -> String {
     format!("{year}-{:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03}", u8::from(month), ms % 1000)
 }
 
-/// Reads a position as the commands do, or a time as [`time()`] shows it, of which the end may be left out.
+/// Parses a position in the CLI's syntax, or a UTC time in the format of [`time()`]. Trailing parts of the time may be omitted.
 pub(super) fn position(text: &str) -> Result<Position, String> {
     let wanted =
-        || format!("{text:?} is none of start, end, an offset, +N, -N, or a time in UTC like 2026-01-31 14:00");
+        || format!("{text:?} is not one of start, end, an offset, +N, -N, or a time in UTC like 2026-01-31 14:00");
     if text.as_bytes().get(4) != Some(&b'-') {
         return text.parse().map_err(|why| if text.starts_with('@') { why } else { wanted() });
     }
@@ -81,10 +81,12 @@ fn read_time(text: &str) -> Option<i64> {
     let date: Vec<u32> = date.split('-').map(digits).collect::<Option<_>>()?;
     let of_day: Vec<u32> = of_day.trim().split(':').map(digits).collect::<Option<_>>()?;
     let (&[year, month, day], &[hour, minute] | &[hour, minute, _]) = (&date[..], &of_day[..]) else { return None };
+
     let small = |number: u32| u8::try_from(number).ok();
     let date =
         Date::from_calendar_date(year.try_into().ok()?, Month::try_from(small(month)?).ok()?, small(day)?).ok()?;
     let at = date.with_hms(small(hour)?, small(minute)?, small(of_day.get(2).copied().unwrap_or(0))?).ok()?;
+
     digits(fraction)?;
     let ms = digits(&format!("{fraction:0<3}")[..3])?;
     Some(at.assume_utc().unix_timestamp() * 1000 + i64::from(ms)).filter(|ms| *ms >= 0)
@@ -102,12 +104,12 @@ pub(super) fn group_link(group: &str) -> Markup {
     html! { a href=(link("/group", &[("group", group)])) { bdi { @if group.is_empty() { "(no name)" } @else { (group) } } } }
 }
 
-/// A state in words, with a sign that says the same as its colour.
+/// Renders a status as text, with a symbol so that the meaning does not depend on color alone.
 pub(super) fn state(is_good: bool, words: &str) -> Markup {
     html! { span class=(if is_good { "good" } else { "bad" }) { (words) } }
 }
 
-/// A table, or `empty` if it has no rows. A column whose name begins with `#` has numbers.
+/// Renders a table, or the text `empty` if there are no rows. A column name that starts with `#` marks a numeric column.
 pub(super) fn table(name: &str, columns: &[&str], rows: &Markup, empty: &str) -> Markup {
     html! {
         @if rows.0.is_empty() { p.quiet { (empty) } } @else {
@@ -123,9 +125,9 @@ pub(super) fn table(name: &str, columns: &[&str], rows: &Markup, empty: &str) ->
     }
 }
 
-/// What a page could not find out.
+/// Renders warnings about data that could not be fetched.
 pub(super) fn gaps(gaps: &[String]) -> Markup {
-    html! { @for gap in gaps.iter().take(5) { p.warning { "Not all is shown: " (gap) } } }
+    html! { @for gap in gaps.iter().take(5) { p.warning { "Some data is missing: " (gap) } } }
 }
 
 pub(super) fn input(label: &str, name: &str, value: &str, hint: &str) -> Markup {

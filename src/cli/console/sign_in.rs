@@ -1,4 +1,4 @@
-//! Signing in and out. The brokers check the password, as they check any client's.
+//! Console login and logout. The brokers verify the password, as they do for any client.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::config::Mechanism;
 
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Cookies do not tell ports apart, and the brokers of one machine have a console each.
+/// Returns the name of the session cookie. It includes the port, because cookies are not scoped by port and each broker on a machine has its own console.
 pub(super) fn cookie_name(site: &Site) -> String {
     format!("ottla-{}", site.port)
 }
@@ -31,21 +31,21 @@ fn set_cookie(visit: &Visit, value: &str, next: &str) -> Response {
     ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
 }
 
-/// The page with the form, or with the reason why there is none.
+/// Renders the sign-in form, or an explanation of why sign-in is unavailable.
 pub(super) fn ask(visit: &Visit, status: StatusCode) -> Response {
     let site = &visit.site;
     let next = if visit.path == "/sign-in" { "/".to_owned() } else { visit.with(&[]) };
     let form = |controls: Markup| visit.any_form("/sign-in", &[("next", &next)], &controls);
     let body = html! {
         @if site.closed.is_none() {
-            p { "This page needs a visitor who has signed in, and this broker has no listener at which to do so." }
-            p { "Give it a listener with SASL that requires no client certificate. On a cluster that is open to all, \
-                 it also does to let " code { "admin.listen" } " be on loopback, without " code { "admin.token" }
-                 ", and to come through a tunnel of SSH." }
+            p { "This page requires signing in, but this broker has no listener that the console can authenticate with." }
+            p { "Add a SASL listener that does not require a client certificate. On an unsecured cluster, you can instead \
+                 bind " code { "admin.listen" } " to loopback, leave " code { "admin.token" }
+                " unset, and connect through an SSH tunnel." }
         } @else {
-            p { "Sign in as a Kafka client would. You then have that user's rights." }
+            p { "Sign in with the credentials of a Kafka user. You will have that user's permissions." }
             @if !site.has_tls && !site.is_local {
-                p.warning { "This port has no TLS (" code { "admin.tls" } "). Unless a proxy adds it, others can read what you send." }
+                p.warning { "This port does not use TLS (" code { "admin.tls" } "). Unless a proxy adds TLS, others can read what you send." }
             }
             @if !site.password_mechanisms().is_empty() {
                 (form(html! {
@@ -56,7 +56,7 @@ pub(super) fn ask(visit: &Visit, status: StatusCode) -> Response {
             }
             @if site.mechanisms.contains(&Mechanism::OauthBearer) {
                 (form(html! {
-                    label { "Or a token of your issuer" input type="password" name="bearer" required autocomplete="off"; }
+                    label { "Or an OAuth token" input type="password" name="bearer" required autocomplete="off"; }
                     button { "Sign in with the token" }
                 }))
             }
@@ -80,12 +80,13 @@ impl SignIn {
         client: (PeerAddress, Option<Presence>),
         sessions: &Sessions,
     ) -> Response {
-        // The console does not know the user of a token, so each token counts as one.
+        // The console does not know which user a bearer token belongs to, so each token is rate-limited as a separate user.
         let token = Some(visit.field("bearer").trim()).filter(|token| !token.is_empty());
         let user = token.unwrap_or_else(|| visit.field("user").trim());
         let Some(outcome) = self.0.run(client, user, accepted(visit)).await else {
             return frame::problem(visit, StatusCode::TOO_MANY_REQUESTS, "Too many attempts for this user. Try again.");
         };
+
         match outcome {
             Ok(login) => {
                 sessions.end(&visit.session);
@@ -94,7 +95,7 @@ impl SignIn {
             Err(failure) => {
                 let why = match failure {
                     Failure::Client(ClientError::Denied { what, .. }) if what.starts_with("signing in") => {
-                        "The brokers have refused this login. Their log has the reason.".to_owned()
+                        "The broker rejected these credentials. The broker's log has the reason.".to_owned()
                     }
                     other => other.to_string(),
                 };
@@ -104,13 +105,13 @@ impl SignIn {
     }
 }
 
-/// Returns the form's login, with the first mechanism in which the brokers take it.
+/// Tries the form's credentials with each candidate mechanism, and returns the first login that the broker accepts.
 async fn accepted(visit: &Visit) -> Result<Login, Failure> {
     let (mechanisms, user, secret) = match visit.field("bearer").trim() {
         "" => (visit.site.password_mechanisms(), visit.field("user").trim(), visit.field("password")),
         token => (vec![Mechanism::OauthBearer], "", token),
     };
-    let mut failure = Failure::Usage("This broker takes no passwords.".to_owned());
+    let mut failure = Failure::Usage("This broker does not accept passwords.".to_owned());
     for mechanism in mechanisms {
         let login = Login { mechanism, user: user.to_owned(), secret: secret.to_owned(), token_file: None };
         match visit.site.connect(Some(&login), TIMEOUT).await {
@@ -122,7 +123,7 @@ async fn accepted(visit: &Visit) -> Result<Login, Failure> {
     Err(failure)
 }
 
-/// The path to go on to. To a browser, `//name` and `/\name` are other sites.
+/// Returns `next` if it is a path on this site, and `/` otherwise. Browsers treat `//name` and `/\name` as other sites.
 fn own_path(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }

@@ -1,4 +1,4 @@
-//! What the console knows of its broker: its names, and the listeners through which it is a client.
+//! The console's view of its broker: the broker's host names, and the listeners that the console connects to.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -15,19 +15,19 @@ pub(super) struct Site {
     pub(super) broker: i32,
     pub(super) port: u16,
     pub(super) has_tls: bool,
-    /// Whether the admin port listens on loopback alone.
+    /// Whether the admin port listens only on loopback.
     pub(super) is_local: bool,
-    /// Whether it has a token: the operator wants it closed to strangers.
+    /// Whether `admin.token` is set, which means that anonymous users get no access.
     pub(super) has_token: bool,
     /// The hosts that the broker advertises, in lower case.
     pub(super) own_hosts: Vec<String>,
-    /// `admin.hosts`.
+    /// The additional host names from `admin.hosts`.
     pub(super) named_hosts: Vec<String>,
-    /// A listener that asks for nothing.
+    /// A listener that requires no authentication.
     pub(super) open: Option<Entrance>,
     /// A listener with SASL.
     pub(super) closed: Option<Entrance>,
-    /// Whether any listener asks who its clients are, be it by a certificate.
+    /// Whether any listener authenticates its clients, by SASL or by certificate.
     pub(super) knows_users: bool,
     pub(super) mechanisms: Vec<Mechanism>,
     pub(super) config: Config,
@@ -43,11 +43,11 @@ pub(super) struct Entrance {
 }
 
 impl Site {
-    /// Returns `None` if there is to be no console.
+    /// Returns `None` if the console is disabled or the broker has no admin port.
     pub(super) fn of(broker: &Broker, config: &Config) -> Option<Self> {
         let address = broker.admin_address().filter(|_| config.admin.console)?;
         let listeners = || broker.context().listeners.iter().zip(broker.kafka_addresses());
-        // The console never shows the broker's certificate: its visitors would have a broker's rights.
+        // Skip listeners that require a client certificate. The console never presents the broker's certificate, which would give its users a broker's permissions.
         let entrance = |has_sasl: bool| {
             let usable = listeners().filter(|(it, _)| it.config.client_certificates != ClientCertificates::Required);
             let (it, (_, bound)) = usable.into_iter().find(|(it, _)| it.config.protocol.has_sasl() == has_sasl)?;
@@ -60,6 +60,7 @@ impl Site {
                 certificate: config.kafka.certificate_of(&it.config),
             })
         };
+
         let advertised = listeners().map(|(it, _)| &it.advertised);
         let own = advertised.chain(&config.cluster.advertise).chain(&config.admin.listen);
         let is_offered = |it: &&Mechanism| **it != Mechanism::OauthBearer || config.oauth.jwks.is_some();
@@ -80,20 +81,20 @@ impl Site {
         })
     }
 
-    /// The mechanisms to try a password with: a user may have only one of SCRAM's. PLAIN sends the password.
+    /// Returns the mechanisms to try for a password. All enabled SCRAM mechanisms are tried, because a user may have credentials for only one. PLAIN sends the password itself, so it is used only if SCRAM is disabled.
     pub(super) fn password_mechanisms(&self) -> Vec<Mechanism> {
         let offered = |some: &[Mechanism]| some.iter().filter(|it| self.mechanisms.contains(it)).copied().collect();
         let scram: Vec<_> = offered(&[Mechanism::ScramSha256, Mechanism::ScramSha512]);
         if scram.is_empty() { offered(&[Mechanism::Plain]) } else { scram }
     }
 
-    /// Connects as a visitor who has signed in, or as a client without a name.
+    /// Connects to the broker as a signed-in user, or anonymously if `login` is `None`.
     pub(super) async fn connect(&self, login: Option<&Login>, timeout: Duration) -> Result<Client, Failure> {
         let entrance = if login.is_some() { &self.closed } else { &self.open };
         let entrance =
             entrance.as_ref().ok_or_else(|| Failure::Usage("this broker has no such listener".to_owned()))?;
         let tls = entrance.has_tls.then(|| local_config(&self.config, &entrance.certificate, false)).transpose();
-        let tls = tls.map_err(|problem| Failure::Data { what: "the brokers' authority".to_owned(), problem })?;
+        let tls = tls.map_err(|problem| Failure::Data { what: "the brokers' CA".to_owned(), problem })?;
         let (credentials, shortcut) = (Credentials { tls, login: login.cloned() }, entrance.shortcut.clone());
         let bootstrap = [shortcut.advertised.clone()];
         Ok(Box::pin(Client::connect_by(&bootstrap, Some(shortcut), credentials, timeout)).await?)

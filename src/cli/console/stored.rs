@@ -1,4 +1,4 @@
-//! Bytes that users have stored, shown as JSON, text or hex. They are never taken for markup.
+//! Renders record data as JSON, text or hex. The data is always escaped and never interpreted as HTML.
 
 use std::fmt::Write;
 
@@ -7,10 +7,10 @@ use maud::{Markup, html};
 use super::show::count;
 
 pub(super) const VIEWS: [&str; 4] = ["auto", "json", "text", "hex"];
-/// Deeper JSON is not indented further: else a value could grow with the square of its length.
+/// The maximum JSON indentation depth. Without a limit, the output could grow quadratically with the input.
 const DEPTH_MAX: usize = 16;
 
-/// A key or a value, or its beginning.
+/// A record key or value, possibly truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stored {
     front: Vec<u8>,
@@ -18,7 +18,7 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    /// Copies at most so many bytes, so that the batch around them is freed.
+    /// Copies at most `max` bytes, so that the enclosing batch can be freed.
     pub(super) fn new(bytes: &[u8], max: usize) -> Self {
         Self { front: bytes[..bytes.len().min(max)].to_vec(), len: bytes.len() }
     }
@@ -31,7 +31,7 @@ impl Stored {
         self.front.len() < self.len
     }
 
-    /// The text, if it is one. The cut may lie within a character.
+    /// Returns the bytes as text if they are printable UTF-8. A character that was split by truncation is dropped.
     fn text(&self) -> Option<&str> {
         let text = match std::str::from_utf8(&self.front) {
             Err(error) if error.error_len().is_none() && self.is_cut() => self.front.utf8_chunks().next()?.valid(),
@@ -40,7 +40,7 @@ impl Stored {
         text.chars().all(|it| !it.is_control() || "\t\n\r".contains(it)).then_some(text)
     }
 
-    /// Returns what is shown, and in which view.
+    /// Formats the bytes for the requested view. Returns the text and the view that was actually used.
     fn in_view(&self, view: &str) -> (String, &'static str) {
         let is_json = |text: &&str| !self.is_cut() && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
         match (view, self.text()) {
@@ -52,7 +52,7 @@ impl Stored {
     }
 }
 
-/// Shows a key or a value. Null and no bytes are told apart.
+/// Renders a key or value. Null and empty are shown differently.
 pub(super) fn show(stored: Option<&Stored>, view: &str) -> Markup {
     let Some(stored) = stored else { return html! { span.tag { "null" } } };
     let (text, shown_as) = stored.in_view(view);
@@ -65,7 +65,7 @@ pub(super) fn show(stored: Option<&Stored>, view: &str) -> Markup {
     }
 }
 
-/// Unicode has a picture for each control character of ASCII.
+/// Replaces an ASCII control character, other than tab and newline, with its Unicode control picture.
 fn visible(character: char) -> char {
     match character {
         '\t' | '\n' => character,
@@ -89,7 +89,7 @@ fn hex(bytes: &[u8]) -> String {
     text
 }
 
-/// Indents valid JSON. Only white space changes: a parser would sort keys and round numbers.
+/// Indents valid JSON, changing only whitespace. Parsing and reserializing would sort keys and round numbers.
 fn indented(json: &str) -> String {
     let (mut out, mut depth, mut in_string, mut is_escaped) = (String::new(), 0_usize, false, false);
     let line = |out: &mut String, depth: usize| out.extend(["\n", &"  ".repeat(depth.min(DEPTH_MAX))]);
@@ -103,6 +103,7 @@ fn indented(json: &str) -> String {
         if character.is_ascii_whitespace() {
             continue;
         }
+
         let closes = matches!(character, '}' | ']');
         depth -= usize::from(closes);
         if std::mem::take(&mut has_opened) != closes {
@@ -120,14 +121,14 @@ fn indented(json: &str) -> String {
     out
 }
 
-/// Reads bytes as [`hex`] shows them.
+/// Parses bytes in the format produced by [`hex`].
 pub(super) fn from_hex(text: &str) -> Result<Vec<u8>, String> {
     let digit =
-        |it: char| it.to_digit(16).and_then(|it| u8::try_from(it).ok()).ok_or(format!("{it:?} is no digit of hex"));
+        |it: char| it.to_digit(16).and_then(|it| u8::try_from(it).ok()).ok_or(format!("{it:?} is not a hex digit"));
     let digits: Vec<u8> = text.chars().filter(|it| !it.is_whitespace()).map(digit).collect::<Result<_, _>>()?;
     match digits.as_chunks() {
         (pairs, []) => Ok(pairs.iter().map(|[high, low]| high << 4 | low).collect()),
-        _ => Err("hex has two digits for each byte".to_owned()),
+        _ => Err("expected two hex digits per byte".to_owned()),
     }
 }
 

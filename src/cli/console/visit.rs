@@ -1,4 +1,4 @@
-//! One request as a page sees it, and what a page answers.
+//! The request and response types of page handlers.
 
 use std::rc::Rc;
 use std::str::FromStr;
@@ -11,17 +11,17 @@ use super::sessions::Session;
 use super::site::Site;
 use crate::cli::connect::Failure;
 
-/// Rows of a list on one page.
+/// The number of list rows per page.
 const ROWS: usize = 50;
 
 pub(super) struct Visit {
     pub(super) site: Rc<Site>,
     pub(super) session: Rc<Session>,
     pub(super) access: Access,
-    /// Whether the browser has TLS, with this port or with a proxy before it.
+    /// Whether the browser uses TLS, either to this port or to a proxy in front of it.
     pub(super) has_tls: bool,
     pub(super) path: String,
-    /// The query's fields, or the form's.
+    /// The query parameters of a GET request, or the form fields of a POST request.
     pub(super) fields: Vec<(String, String)>,
 }
 
@@ -30,7 +30,7 @@ pub(super) enum Answer {
         title: String,
         body: Markup,
     },
-    /// A change was made: the browser goes on to a page that says so.
+    /// A change succeeded. The browser is redirected to `next`, which shows `notice`.
     Done {
         notice: String,
         next: String,
@@ -51,14 +51,14 @@ pub(super) fn done(notice: String, next: String) -> Outcome {
     Ok(Answer::Done { notice, next })
 }
 
-/// The URL of a page. Names stand in the query, where a browser leaves even `..` as it is.
+/// Builds the URL of a page. Resource names go in the query string, where browsers do not normalize a name like `..`.
 pub(super) fn link(path: &str, fields: &[(&str, &str)]) -> String {
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
     if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
 impl Visit {
-    /// A field as it was sent; empty if it was not.
+    /// Returns the raw value of a field, or an empty string if the field is missing.
     pub(super) fn field(&self, name: &str) -> &str {
         self.fields.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
@@ -67,22 +67,22 @@ impl Visit {
         self.fields.iter().any(|(known, _)| known == name)
     }
 
-    /// Reads a field as the command line would read an argument. The error names the field.
+    /// Parses a field with one of the CLI's value parsers. The error includes the field name.
     pub(super) fn read<T>(&self, name: &str, read: impl FnOnce(&str) -> Result<T, String>) -> Result<T, Failure> {
         read(self.field(name).trim()).map_err(|why| Failure::Usage(format!("{name}: {why}")))
     }
 
-    /// Reads a whole number, if the field is not empty.
+    /// Parses a field as an integer. Returns `None` if the field is empty.
     pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
-        let number = |text: &str| text.parse().map_err(|_| format!("{text:?} is no whole number that fits here"));
+        let number = |text: &str| text.parse().map_err(|_| format!("{text:?} is not an integer in the valid range"));
         self.read(name, |text| Some(text).filter(|text| !text.is_empty()).map(number).transpose())
     }
 
     pub(super) fn required_number<T: FromStr>(&self, name: &str) -> Result<T, Failure> {
-        self.number(name)?.ok_or_else(|| Failure::Usage(format!("{name}: a number is wanted")))
+        self.number(name)?.ok_or_else(|| Failure::Usage(format!("{name}: expected a number")))
     }
 
-    /// The URL of this page, with these fields changed. An empty value leaves its field out.
+    /// Returns the URL of this page with the given fields replaced. An empty value removes its field.
     pub(super) fn with(&self, changed: &[(&str, &str)]) -> String {
         let is_kept = |name: &str| name != "done" && changed.iter().all(|(other, _)| *other != name);
         let kept = self.fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).filter(|it| is_kept(it.0));
@@ -90,13 +90,13 @@ impl Visit {
         link(&self.path, &fields)
     }
 
-    /// Whether a name has the text that the visitor looks for.
+    /// Returns a predicate that tests whether a name contains the search text in the `find` field, ignoring case.
     pub(super) fn finder(&self) -> impl Fn(&str) -> bool + use<> {
         let wanted = self.field("find").trim().to_lowercase();
         move |name| wanted.is_empty() || name.to_lowercase().contains(&wanted)
     }
 
-    /// Returns the part of a list that this page shows, and links to the others.
+    /// Paginates a list. Returns the items on the current page and the pager links.
     pub(super) fn part_of<'a, T>(&self, all: &'a [T]) -> (&'a [T], Markup) {
         let last = all.len().div_ceil(ROWS).max(1);
         let number = self.field("page").parse().unwrap_or(1).clamp(1, last);
@@ -114,12 +114,12 @@ impl Visit {
         (&all[start..end], links)
     }
 
-    /// A form that changes something, if the visitor may try.
+    /// Renders a POST form, or nothing if the user lacks full access.
     pub(super) fn form(&self, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
         html! { @if self.access == Access::Full { (self.any_form(action, hidden, controls)) } }
     }
 
-    /// The same, folded away under a title.
+    /// Renders a POST form in a collapsed section with a title, or nothing if the user lacks full access.
     pub(super) fn folded_form(&self, title: &str, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
         html! { @if self.access == Access::Full { details { summary { (title) } (self.any_form(action, hidden, controls)) } } }
     }
@@ -134,7 +134,7 @@ impl Visit {
         }
     }
 
-    /// A form that narrows this page's list by name.
+    /// Renders a search form that filters this page's list by name.
     pub(super) fn find_form(&self, label: &str, more: &Markup) -> Markup {
         html! {
             form role="search" action=(self.path) {

@@ -1,4 +1,4 @@
-//! Who may do what.
+//! The page for listing, adding and deleting ACLs.
 
 use maud::{Markup, html};
 
@@ -21,39 +21,40 @@ const RESOURCES: [ResourceType; 4] =
 pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
     let (mut all, is_found) = match rules::fetch(client).await {
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {
-            let how = html! { code { "ottla cluster certs --dir certs" } " prints the lines that close it." };
-            return page("Rights", html! { p { "This cluster has no ACLs: every client may do everything. " (how) } });
+            let how = html! { code { "ottla cluster certs --dir certs" } " prints the settings that secure the cluster." };
+            return page("ACLs", html! { p { "This cluster has no ACLs: all clients have full access. " (how) } });
         }
         all => (all?, visit.finder()),
     };
     all.retain(|acl| is_found(&acl.principal) || is_found(&acl.name));
     let (shown, pager) = visit.part_of(&all);
+
     let operations: Vec<&str> = Operation::ALL.iter().map(|it| it.name()).collect();
     let controls = html! {
         (input("User, or * for all", "principal", "", ""))
         (choice("Permission", "permission", &[Permission::Allow.name(), Permission::Deny.name()], ""))
         (choice("Operation", "operation", &operations, Operation::Read.name()))
-        (choice("On", "resource", &RESOURCES.map(ResourceType::name), ""))
-        (input("Its name, or * for all", "name", "", ""))
-        (tick("Names that begin so", "prefix", false))
-        (input("From addresses", "host", rules::ALL, ""))
+        (choice("Resource type", "resource", &RESOURCES.map(ResourceType::name), ""))
+        (input("Resource name, or * for all", "name", "", ""))
+        (tick("Match as a prefix", "prefix", false))
+        (input("Host", "host", rules::ALL, ""))
         button { "Add" }
     };
-    let columns = ["User", "Permission", "Operation", "On", "Name", "From", "Action"];
+    let columns = ["User", "Permission", "Operation", "Resource type", "Name", "Host", "Action"];
     let body = html! {
         @if is_enforced(client).await? == Some(false) {
-            p.warning { "These rights do not count: every client may do everything. " code { "ottla acl enforce" } " makes them count." }
+            p.warning { "These ACLs are not enforced: all clients have full access. Run " code { "ottla acl enforce" } " to enforce them." }
         }
-        p { "A client may do what some ACL allows and none denies. " code { "ottla acl why" } " explains a single case." }
+        p { "An operation is allowed if an ACL allows it and no ACL denies it. " code { "ottla acl why" } " explains a specific decision." }
         (visit.find_form("User or name contains", &html! {}))
         (visit.folded_form("Add an ACL", "/acls/add", &[], &controls))
-        (table("ACLs", &columns, &html! { @for acl in shown { (row(visit, acl)) } }, "No ACL is there to be shown."))
+        (table("ACLs", &columns, &html! { @for acl in shown { (row(visit, acl)) } }, "No ACLs found."))
         (pager)
     };
-    page("Rights", body)
+    page("ACLs", body)
 }
 
-/// Returns `None` if the visitor may not know.
+/// Returns whether ACLs are enforced, or `None` if the user is not allowed to query the setting.
 async fn is_enforced(client: &mut Client) -> Result<Option<bool>, ClientError> {
     let keys = Some(vec![ENFORCE.into()]);
     let resources = vec![DescribeConfigsResource {
@@ -79,14 +80,14 @@ fn row(visit: &Visit, acl: &Acl) -> Markup {
     html! {
         tr {
             @for (_, text) in &hidden[..4] { td { bdi { (text) } } }
-            td { @if is_prefix { span.tag { "begins with" } " " } bdi { (acl.name) } }
+            td { @if is_prefix { span.tag { "prefix" } " " } bdi { (acl.name) } }
             td { (acl.host) }
             td { (visit.form("/acls/delete", &hidden, &html! { button { "Delete" } })) }
         }
     }
 }
 
-/// Returns the ACL of a form, with its names exactly as they were sent.
+/// Builds an ACL from the form fields, without trimming or normalizing its names.
 fn acl(visit: &Visit) -> Result<Acl, Failure> {
     let resource_type =
         visit.read("resource", |text| value::find_word(ResourceType::ALL.iter().map(|it| (it.name(), *it)), text))?;
@@ -107,7 +108,7 @@ pub(in crate::cli::console) async fn add(visit: &Visit, client: &mut Client) -> 
     let name = visit.read("name", |name| match name {
         _ if typed.resource_type == ResourceType::Cluster => Ok(CLUSTER_NAME.to_owned()),
         _ if name.ends_with(rules::ALL) && (name != rules::ALL || typed.pattern == Pattern::Prefixed) => {
-            Err("* stands only alone: for names that begin alike, write their beginning and tick the box".to_owned())
+            Err("* is valid only by itself: to match a prefix, enter the prefix and select the checkbox".to_owned())
         }
         _ => value::group(name),
     })?;
@@ -117,6 +118,7 @@ pub(in crate::cli::console) async fn add(visit: &Visit, client: &mut Client) -> 
         host: visit.read("host", rules::host)?,
         ..typed
     };
+
     for it in client.ask(&CreateAclsRequest { creations: vec![creation(&acl)] }).await?.results {
         ClientError::check("adding the ACL", it.error_code, it.error_message.as_deref())?;
     }
@@ -128,7 +130,7 @@ pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) 
     for result in client.ask(&DeleteAclsRequest { filters: vec![exact_filter(&acl)] }).await?.filter_results {
         ClientError::check("deleting the ACL", result.error_code, result.error_message.as_deref())?;
         let deleted =
-            result.matching_acls.first().ok_or_else(|| Failure::NotFound("This ACL is not there.".to_owned()))?;
+            result.matching_acls.first().ok_or_else(|| Failure::NotFound("This ACL does not exist.".to_owned()))?;
         ClientError::check("deleting the ACL", deleted.error_code, deleted.error_message.as_deref())?;
     }
     done(format!("Deleted: {acl}"), "/acls".to_owned())

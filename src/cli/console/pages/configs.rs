@@ -1,4 +1,4 @@
-//! The configs of a topic or a broker: each with its meaning, and where its value comes from.
+//! The pages that show the configs of a topic or broker, with the source and documentation of each config.
 
 use maud::{Markup, html};
 
@@ -14,14 +14,14 @@ use crate::protocol::messages::describe_configs::{DescribeConfigsResource, Descr
 use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use crate::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest};
 
-/// Operations of IncrementalAlterConfigs.
+/// The operation codes of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 const SOURCES: [(Source, &str); 5] = [
     (Source::Topic, "this topic"),
-    (Source::DynamicBroker, "a change to the broker"),
-    (Source::DynamicDefaultBroker, "a change to all brokers"),
+    (Source::DynamicBroker, "a dynamic broker config"),
+    (Source::DynamicDefaultBroker, "a dynamic cluster-wide config"),
     (Source::StaticBroker, "the broker's configuration"),
     (Source::Default, "the default"),
 ];
@@ -31,7 +31,7 @@ fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
     DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, include_documentation: true }
 }
 
-/// Returns the entries, those that someone has set first.
+/// Returns the config entries sorted by source, so that overrides come before defaults.
 fn entries(response: DescribeConfigsResponse, what: &str) -> Result<Vec<Entry>, ClientError> {
     let mut all = Vec::new();
     for result in response.results {
@@ -49,7 +49,7 @@ pub(in crate::cli::console) async fn of_topic(visit: &Visit, client: &mut Client
     names.sort_unstable();
     let controls = html! {
         (choice("Config", "config", &names, "retention.ms")) (input("Value", "value", "", ""))
-        button { "Set" } button name="unset" { "Take the topic's value away" }
+        button { "Set" } button name="unset" { "Reset to default" }
     };
     let body =
         html! { (tabs(visit, &name)) (visit.form("/topic/configs", &[("topic", &name)], &controls)) (listed(&all)) };
@@ -62,7 +62,7 @@ pub(in crate::cli::console) async fn of_broker(visit: &Visit, client: &mut Clien
     let all = entries(response, &format!("broker {broker}"))?;
     page(
         format!("Broker {broker}"),
-        html! { p { "Its configs, under the names that Kafka's tools know." } (listed(&all)) },
+        html! { p { "The broker's configs, under the names that Kafka's tools use." } (listed(&all)) },
     )
 }
 
@@ -78,7 +78,7 @@ fn listed(all: &[Entry]) -> Markup {
                 td {
                     (source(entry.config_source))
                     @if let Some(below) = entry.synonyms.get(1) {
-                        div.quiet { "else " (below.value.as_deref().unwrap_or_default()) ", from " (source(below.source)) }
+                        div.quiet { "overrides " (below.value.as_deref().unwrap_or_default()) ", from " (source(below.source)) }
                     }
                 }
                 td.wide {
@@ -89,10 +89,10 @@ fn listed(all: &[Entry]) -> Markup {
             }
         }
     };
-    table("Configs", &["Config", "Value", "Comes from", "Meaning"], &rows, "There are none.")
+    table("Configs", &["Config", "Value", "Source", "Description"], &rows, "No configs found.")
 }
 
-/// A long number of milliseconds or bytes in a fitting unit.
+/// Formats a large `.ms` or `.bytes` value in a readable unit. Returns an empty string for other values.
 fn in_words(name: &str, value: &str) -> String {
     match value.parse::<i64>() {
         Ok(i64::MAX) => "no limit".to_owned(),
@@ -110,11 +110,12 @@ pub(in crate::cli::console) async fn alter(visit: &Visit, client: &mut Client) -
     let resource =
         AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name: topic.as_str().into(), configs };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    // This broker, which shows the next page: it has the change when it answers.
+
+    // Send the request to the local broker: it serves the next page, and it has applied the change by the time it responds.
     for it in client.ask(&request).await?.responses {
         ClientError::check(&format!("setting {name} of topic {topic}"), it.error_code, it.error_message.as_deref())?;
     }
     let notice =
-        value.map_or_else(|| format!("The topic no longer sets {name}."), |value| format!("{name} is {value} now."));
+        value.map_or_else(|| format!("The topic no longer sets {name}."), |value| format!("{name} is now {value}."));
     done(notice, link("/topic/configs", &[("topic", &topic)]))
 }

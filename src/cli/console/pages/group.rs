@@ -1,4 +1,4 @@
-//! One group: its lag over time, its members and its offsets.
+//! The page for one group: its lag history, members and committed offsets.
 
 use std::collections::BTreeMap;
 
@@ -26,26 +26,28 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let mut survey = Survey::new(client);
     let bounds = survey.bounds_by_name(offsets.keys().map(|(topic, _)| topic.as_str()).collect()).await?;
     let (lag, samples) = (bounds.lag(&offsets), history(&mut survey, name).await);
-    // The coordinator's broker counts only partitions of which it has a replica.
+
+    // A sample covers only the partitions that have a replica on the coordinator's broker. Skip incomplete samples.
     let whole = samples.iter().filter(|sample| usize::try_from(sample.partitions).is_ok_and(|it| it >= offsets.len()));
     let mut points: Vec<_> = whole.map(|sample| ((now_ms() - sample.time_ms).max(0), sample.lag as f64)).collect();
     let is_partial = points.is_empty() && !samples.is_empty();
     points.extend(lag.map(|lag| (0, lag as f64)));
+
     let all: Vec<_> = offsets.iter().collect();
     let (shown, pager) = visit.part_of(&all);
     let rows = html! {
         @for (key @ (topic, partition), offset) in shown {
             tr {
                 td { (topic_link(topic)) } td.n { (partition) }
-                td.n { a href=(link("/messages", &[("topic", topic), ("partition", &partition.to_string()), ("from", &offset.to_string())])) title="What it reads next" { (count(offset)) } }
+                td.n { a href=(link("/messages", &[("topic", topic), ("partition", &partition.to_string()), ("from", &offset.to_string())])) title="View the records from this offset" { (count(offset)) } }
                 td.n { (count_if_known(bounds.of(topic, *partition).map(|(_, end)| end))) }
                 td.n { (count_if_known(bounds.lag([(*key, *offset)]))) }
             }
         }
     };
-    let delete = html! { (input("Type its name: its offsets go", "confirm", "", "")) button { "Delete" } };
+    let delete = html! { (input("Type the group name to delete it and its offsets", "confirm", "", "")) button { "Delete" } };
     let body = html! {
-        p { a href=(link("/group/reset", &[("group", name)])) { "Reset its offsets" } }
+        p { a href=(link("/group/reset", &[("group", name)])) { "Reset offsets" } }
         div #group data-live {
             (show::gaps(&survey.gaps))
             p {
@@ -53,9 +55,9 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
                 @if let Some(assignor) = group.assignor() { ", " bdi { (assignor) } } ". Coordinator: broker " (group.coordinator) "."
             }
             (chart("Lag", &points, |lag| count(lag.round()) + " records"))
-            @if is_partial { p.quiet { "Earlier samples are left out: they count only some of these partitions." } }
+            @if is_partial { p.quiet { "Earlier samples are omitted because they cover only some of these partitions." } }
             h2 { "Offsets" }
-            (table("Offsets", &["Topic", "#Partition", "#Committed", "#End", "#Lag"], &rows, "It has committed none."))
+            (table("Offsets", &["Topic", "#Partition", "#Committed", "#End", "#Lag"], &rows, "No committed offsets."))
             (pager)
             h2 { "Members" }
             (members(&group.members))
@@ -65,17 +67,17 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     page(format!("Group {name}"), body)
 }
 
-/// A broker that is asked for the first group's coordinator creates the coordinators' topic. No page may cause that.
+/// Fails with `NoGroup` if the offsets topic does not exist yet. The first coordinator lookup creates that topic, and viewing a page must not have side effects.
 pub(super) async fn check_creates_nothing(client: &mut Client, group: &str) -> Result<(), Failure> {
     let topics = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
-    // A visitor may lack the right to that topic. Any group shows that it is there.
+    // The user may not be authorized to describe the offsets topic. If any group exists, the topic exists too.
     let is_there = topics.iter().any(|topic| !topic.error_code.is_error());
     let mut survey = Survey::new(client);
     let may_be_there = is_there || !survey.groups().await.is_empty() || !survey.gaps.is_empty();
     if may_be_there { Ok(()) } else { Err(Failure::NoGroup(group.to_owned())) }
 }
 
-/// Returns the samples of all brokers, oldest first: the coordinator may have moved.
+/// Returns the group's lag samples, oldest first. Queries all brokers, because the coordinator may have moved.
 async fn history(survey: &mut Survey<'_>, group: &str) -> Vec<LagSample> {
     let mut samples = BTreeMap::new();
     for broker in survey.brokers() {
@@ -100,7 +102,7 @@ fn members(all: &[Member]) -> Markup {
         }
     };
     html! {
-        (table("Members", &["Member", "Client", "Host", "Partitions"], &rows, "It has none."))
+        (table("Members", &["Member", "Client", "Host", "Partitions"], &rows, "No members."))
         @if all.len() > MEMBERS_MAX { p.quiet { "And " (count(all.len() - MEMBERS_MAX)) " more: " code { "ottla group members" } " shows all." } }
     }
 }
@@ -114,5 +116,5 @@ pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) 
     for it in client.ask_broker(coordinator, &DeleteGroupsRequest { groups_names: vec![name.into()] }).await?.results {
         ClientError::check(&format!("deleting group {name}"), it.error_code, it.error_message.as_deref())?;
     }
-    done(format!("Group {name} is deleted."), "/groups".to_owned())
+    done(format!("Group {name} was deleted."), "/groups".to_owned())
 }

@@ -1,4 +1,4 @@
-//! All groups, each with its lag.
+//! The page that lists all groups with their lag.
 
 use std::collections::BTreeSet;
 
@@ -19,6 +19,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let offsets = survey.offsets(groups, &|_| true).await;
     let topics = offsets.values().flat_map(|offsets| offsets.keys()).map(|(topic, _)| topic.as_str());
     let bounds = survey.bounds_by_name(topics.collect()).await?;
+
     let rows = html! {
         @for (coordinator, group) in groups {
             @let offsets = offsets.get(group.group_id.as_str());
@@ -41,7 +42,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
         (visit.find_form("Name contains", &html! {}))
         div #groups data-live {
             (show::gaps(&survey.gaps))
-            (table("Groups", &columns, &rows, "No group is there to be shown. A consumer with a group.id makes one."))
+            (table("Groups", &columns, &rows, "No groups found. A consumer with a group.id creates one."))
             (pager)
         }
     };

@@ -1,4 +1,4 @@
-//! One record, whole.
+//! The page that shows a single record in full.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::cli::console::stored::{self, VIEWS};
 use crate::cli::console::visit::{Answer, Outcome, Visit, link, page};
 use crate::protocol::error_code::ErrorCode;
 
-/// Of its key and of its value. The download has all of the value.
+/// The maximum number of bytes shown of the key and of the value. The download contains the whole value.
 const SHOWN_BYTES_MAX: usize = 256 << 10;
 
 async fn find(visit: &Visit, client: &mut Client, bytes_max: usize) -> Result<(String, Message), Failure> {
@@ -52,7 +52,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
             p { a href=(link("/message/value", &[("topic", &name), ("partition", &partition), ("offset", &offset)])) { "Download the value" } }
         }
         h2 { "Headers" }
-        @if it.headers.is_empty() { p.quiet { "It has none." } } @else { (headers(&it, view, usize::MAX)) }
+        @if it.headers.is_empty() { p.quiet { "No headers." } } @else { (headers(&it, view, usize::MAX)) }
     };
     page(format!("Topic {name}"), body)
 }
@@ -60,7 +60,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
 pub(in crate::cli::console) async fn download(visit: &Visit, client: &mut Client) -> Outcome {
     let (name, it) = find(visit, client, usize::MAX).await?;
     let value = it.value.ok_or_else(|| Failure::NotFound("The value of this record is null.".to_owned()))?;
-    // The brokers know the topic, so its name has no character that means something in a header.
+    // The topic exists, so its name is a valid topic name and is safe to put in an HTTP header.
     Ok(Answer::File { name: format!("{name}-{}-{}.bin", it.partition, it.offset), bytes: value.into_front().into() })
 }
 

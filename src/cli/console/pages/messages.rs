@@ -1,4 +1,4 @@
-//! A topic's records: a page from an offset or a time on, the latest ones, or new ones as they come.
+//! The page for browsing a topic's records: from an offset or a time, the latest records, or a live tail.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use crate::cli::console::visit::{Outcome, Visit, link, page};
 use crate::cli::position::Position;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
-/// Of each key and value in a list.
+/// The maximum number of bytes shown of each key and value in the list.
 const SHOWN_BYTES_MAX: usize = 2 << 10;
-/// What a page may read, and what a tail may each second.
+/// The time and byte budgets for one page, and for each one-second poll of a live tail.
 const BUDGET: (Duration, usize) = (Duration::from_millis(1500), 128 << 20);
 const TAIL_BUDGET: (Duration, usize) = (Duration::from_millis(250), 8 << 20);
-/// The latest offsets of each partition in which a tail with a filter looks, each time.
+/// The number of most recent offsets per partition that a filtered tail searches on each poll.
 const TAIL_SEARCHED: i64 = 10_000;
 
 /// An offset for each partition.
@@ -35,7 +35,7 @@ enum Mode {
     Tail,
 }
 
-/// What is read, and what a tail passes over to keep up.
+/// The offset ranges to read, and the number of offsets that a tail skips to keep up.
 struct Plan {
     mode: Mode,
     ranges: Ranges,
@@ -45,7 +45,7 @@ struct Plan {
 pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
     let (name, topic) = named(visit, client).await?;
     let found = match find(visit, client, &topic).await {
-        // The form stays, so that a slip of the hand can be mended.
+        // Keep the search form on the page, so that the user can correct the input.
         Err(Failure::Usage(why)) => html! { p #problem .problem role="alert" { (why) } },
         found => found?,
     };
@@ -59,6 +59,7 @@ async fn find(visit: &Visit, client: &mut Client, topic: &MetadataResponseTopic)
     let (bounds, gaps) = bounds(visit, client, topic).await?;
     let is_filtered = filter.is_set();
     let Plan { mode, ranges, passed_over } = plan(visit, client, topic, &bounds, is_filtered).await?;
+
     let is_newest_first = mode == Mode::Tail || (!is_filtered && visit.field("from").trim().is_empty());
     let starts: Cursor = ranges.iter().map(|(partition, range)| (*partition, range.start)).collect();
     let (keeps_last, budget) = (mode != Mode::Forwards, if mode == Mode::Tail { TAIL_BUDGET } else { BUDGET });
@@ -68,31 +69,33 @@ async fn find(visit: &Visit, client: &mut Client, topic: &MetadataResponseTopic)
     if is_newest_first {
         scan.messages.reverse();
     }
+
     let from = |field, cursor: &Cursor| visit.with(&[("after", ""), ("before", ""), (field, &written(visit, cursor))]);
     let (first, last) = if keeps_last { (&scan.edges, &ends) } else { (&starts, &scan.edges) };
-    // A search only goes forwards.
+    // A filtered search can only page forward.
     let has_earlier = !is_filtered && first.iter().any(|(partition, edge)| *edge != bounds[partition].start);
     let has_later = last.iter().any(|(partition, edge)| *edge != bounds[partition].end);
     let (earlier, later) = (has_earlier.then(|| from("before", first)), has_later.then(|| from("after", last)));
+
     Ok(html! {
         (show::gaps(&gaps))
         @if mode == Mode::Tail {
-            p.quiet { "New messages appear on top, at most " (PAGE) " a second." noscript { " This needs scripts." } }
+            p.quiet { "New messages appear at the top, at most " (PAGE) " per second." noscript { " This requires JavaScript." } }
             div #tail data-next=(from("after", &ends)) { (listed(visit, name, &scan, passed_over + scan.left_out + scan.unread())) }
         } @else {
             @if scan.unread() > 0 {
                 p.warning {
-                    "Stopped after looking at " (count(scan.seen)) " records. "
-                    @if keeps_last { "Some of the latest are missing: choose one partition." } @else { "The next page goes on from there." }
+                    "Stopped after scanning " (count(scan.seen)) " records. "
+                    @if keeps_last { "Some of the latest records are missing: select a single partition." } @else { "The next page continues from there." }
                 }
             }
-            @if scan.messages.is_empty() { p.quiet { "No message is there to be shown." } } @else { (listed(visit, name, &scan, 0)) }
+            @if scan.messages.is_empty() { p.quiet { "No messages found." } } @else { (listed(visit, name, &scan, 0)) }
             (pager(if is_newest_first { [("Newer", later), ("Older", earlier)] } else { [("Previous", earlier), ("Next", later)] }))
         }
     })
 }
 
-/// The links to the page above and to that below, each with its name, if there is such a page.
+/// Renders the labeled links to the two adjacent pages. A link is omitted if there is no such page.
 fn pager(links: [(&str, Option<String>); 2]) -> Markup {
     html! {
         @if links.iter().any(|(_, to)| to.is_some()) {
@@ -101,7 +104,7 @@ fn pager(links: [(&str, Option<String>); 2]) -> Markup {
     }
 }
 
-/// Returns the offsets of the chosen partitions, and which of them cannot be read now.
+/// Returns the offset ranges of the selected partitions, and warnings for the partitions that are unavailable.
 async fn bounds(
     visit: &Visit,
     client: &mut Client,
@@ -112,6 +115,7 @@ async fn bounds(
     if topic.partitions.is_empty() {
         return Err(Failure::NotFound(format!("Topic {} has no such partition.", name_of(&topic))));
     }
+
     let mut survey = Survey::new(client);
     let (known, mut ranges) = (survey.bounds(std::slice::from_ref(&topic)).await, Ranges::new());
     for partition in topic.partitions.iter().map(|it| it.partition_index) {
@@ -142,6 +146,7 @@ async fn plan(
             (Mode::Forwards, position.resolve(client, topic, &partitions).await?)
         }
     };
+
     let mut plan = Plan { mode, ranges: Ranges::new(), passed_over: 0 };
     let page = i64::try_from(PAGE).unwrap_or(i64::MAX);
     for (partition, all) in bounds {
@@ -150,7 +155,7 @@ async fn plan(
             Mode::Forwards => at.unwrap_or(all.start)..all.end,
             Mode::Backwards => (at.unwrap_or(all.end) - page).max(all.start)..at.unwrap_or(all.end),
             Mode::Tail => {
-                // A partition that was not there when the tail began is new as a whole.
+                // If a partition is missing from the cursor, it appeared after the tail began, so all its records are new.
                 let new = at.unwrap_or(if cursor.is_empty() { all.end } else { all.start });
                 let read = new.max(all.end - if is_filtered { TAIL_SEARCHED } else { page });
                 plan.passed_over += read - new;
@@ -162,7 +167,7 @@ async fn plan(
     Ok(plan)
 }
 
-/// Reads `0_17.1_4`, which a URL holds as it is.
+/// Parses a cursor such as `0_17.1_4`, a list of `partition_offset` pairs that needs no URL encoding.
 fn cursor(text: &str) -> Result<Cursor, String> {
     let pair = |pair: &str| {
         pair.split_once('_').and_then(|(partition, offset)| partition.parse().ok().zip(offset.parse().ok()))
@@ -170,10 +175,10 @@ fn cursor(text: &str) -> Result<Cursor, String> {
     text.split_terminator('.')
         .map(pair)
         .collect::<Option<_>>()
-        .ok_or_else(|| "this is no link of the console".to_owned())
+        .ok_or_else(|| "invalid pagination cursor".to_owned())
 }
 
-/// Writes a cursor. A partition that cannot be read now keeps the place that it had.
+/// Encodes a cursor for a URL. An unavailable partition keeps its position from the previous cursor.
 fn written(visit: &Visit, now: &Cursor) -> String {
     let mut all =
         cursor(visit.field("after")).into_iter().chain(cursor(visit.field("before"))).flatten().collect::<Cursor>();
@@ -191,7 +196,7 @@ fn search(visit: &Visit, topic: &str) -> Markup {
             (field("Key is", "key", ""))
             label { "Contains" input type="search" name="contains" value=(visit.field("contains")); }
             (choice("Show as", "view", &VIEWS, visit.field("view")))
-            (tick("Aborted and open transactions too", "uncommitted", visit.has("uncommitted")))
+            (tick("Include aborted and open transactions", "uncommitted", visit.has("uncommitted")))
             button { "Show" }
             button name="tail" value="on" { "Follow live" }
         }
@@ -220,7 +225,7 @@ fn listed(visit: &Visit, topic: &str, scan: &Scan, not_shown: i64) -> Markup {
                             td { (headers(it, view, 3)) }
                         }
                     }
-                    @if not_shown > 0 { tr { td.quiet colspan="6" { "Too fast to follow: " (count(not_shown)) " offsets are left out here." } } }
+                    @if not_shown > 0 { tr { td.quiet colspan="6" { "Too fast to follow: " (count(not_shown)) " offsets were skipped here." } } }
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The pages, and the changes that their forms make: one file for each.
+//! The console's pages, one file per page, each with the handlers for its forms.
 
 pub(super) mod acls;
 pub(super) mod configs;

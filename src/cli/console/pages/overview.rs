@@ -1,4 +1,4 @@
-//! The first page: is the cluster well, and what is it doing?
+//! The overview page: cluster health, throughput and brokers.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::cli::console::visit::{Outcome, Visit, link, page};
 use crate::metrics::report::{KEPT_MS, Rates, Report};
 use crate::protocol::messages::DescribeLogDirsRequest;
 
-/// Partitions in trouble that are named here.
+/// The maximum number of unhealthy partitions listed on this page.
 const NAMED_MAX: usize = 10;
-/// Brokers take a sample this often, each at its own moment.
+/// The interval at which brokers sample their rates. The brokers are not synchronized with each other.
 const STEP_MS: i64 = 10_000;
-/// From this share of a disk on, it is marked.
+/// The disk usage ratio at which a disk is highlighted as nearly full.
 const NEARLY_FULL: f64 = 0.9;
 
 /// A disk's usable and total bytes.
@@ -37,6 +37,7 @@ pub(in crate::cli::console) async fn show(_: &Visit, client: &mut Client) -> Out
         );
     }
     let reports = survey.reports().await;
+
     let rates = |of: fn(&Rates) -> f64| summed(&reports, of);
     let body = html! {
         div #overview data-live {
@@ -49,7 +50,7 @@ pub(in crate::cli::console) async fn show(_: &Visit, client: &mut Client) -> Out
                 (chart("Requests", &rates(|it| it.requests), |it| count(it.round()) + "/s"))
             }
             @if !reports.is_empty() && reports.len() < health.brokers.len() {
-                p.quiet { "The charts leave out brokers that do not answer, and their past too." }
+                p.quiet { "The charts exclude unreachable brokers, including their past samples." }
             }
             h2 { "Brokers" }
             (brokers(&health, &disks, &reports))
@@ -67,22 +68,22 @@ fn sentence(health: &Health) -> Markup {
     }
 }
 
-/// What the reader can do next.
+/// Renders suggested next steps for the operator.
 fn advice(health: &Health) -> Markup {
     let away: Vec<i32> = health.brokers.iter().filter(|(_, broker)| !broker.is_up).map(|(id, _)| *id).collect();
     html! {
         @if !away.is_empty() {
             p {
-                "Start broker " (show::list(&away)) " again: it catches up by itself. "
-                @if health.leaderless.is_empty() { "Meanwhile the others lead its partitions." }
-                @else { "Until then, partitions without a leader are neither written nor read." }
-                " If it runs, " code { "ottla doctor" } " on its machine looks for the cause."
+                "Restart broker " (show::list(&away)) ": it catches up automatically. "
+                @if health.leaderless.is_empty() { "Meanwhile, other brokers lead its partitions." }
+                @else { "Until then, leaderless partitions cannot be written or read." }
+                " If the broker is running, run " code { "ottla doctor" } " on its machine to find the cause."
             }
         }
-        @if health.topics == 0 { p { "There is no topic yet. " a href="/topics" { "Create one" } "." } }
+        @if health.topics == 0 { p { "There are no topics yet. " a href="/topics" { "Create one" } "." } }
         @if let Some(warning) = health.warning(NAMED_MAX) { p.warning { (warning.trim_end().replace('\n', ": ")) } }
         @if let Some(levels) = health.levels.filter(|it| it.now < it.newest) {
-            p { "The cluster has level " (levels.now) ". Once all brokers are new, " code { "ottla cluster upgrade" } " raises it." }
+            p { "The cluster version is " (levels.now) ". Once all brokers are upgraded, run " code { "ottla cluster upgrade" } " to raise it." }
         }
     }
 }
@@ -94,7 +95,7 @@ fn brokers(health: &Health, disks: &BTreeMap<i32, Disk>, reports: &BTreeMap<i32,
             tr {
                 td { a href=(link("/broker", &[("broker", &id.to_string())])) { "Broker " (id) } }
                 td {
-                    (state(broker.is_up, if broker.is_up { "up" } else { "not there" }))
+                    (state(broker.is_up, if broker.is_up { "up" } else { "offline" }))
                     @if health.controller == Some(*id) { ", controller" }
                     @if broker.is_drained { @if broker.replicas == 0 { ", drained" } @else { ", draining" } }
                 }
@@ -115,12 +116,12 @@ fn disk((usable, total): Disk) -> Markup {
     html! { @if 1.0 - usable as f64 / total as f64 >= NEARLY_FULL { (state(false, &words)) } @else { (words) } }
 }
 
-/// Adds the brokers' rates up, by how long ago each was. So their clocks need not agree.
+/// Sums the brokers' rates, aligning samples by age so that the brokers' clocks need not agree.
 fn summed(reports: &BTreeMap<i32, Report>, of: fn(&Rates) -> f64) -> Vec<(i64, f64)> {
     let mut sums: BTreeMap<i64, f64> = BTreeMap::new();
     for report in reports.values() {
         let step = |sample: &Rates| report.time_ms.saturating_sub(sample.time_ms).clamp(0, KEPT_MS) / STEP_MS;
-        // A sample stands for the time until the next, which may come a little late.
+        // A sample also covers the time until the next sample, which may be slightly late.
         let mut newer = 0;
         for sample in report.rates.iter().rev() {
             for step in newer.max(step(sample) - 1)..=step(sample) {

@@ -1,4 +1,4 @@
-//! Partitions in trouble, and moves of replicas.
+//! The page for leaderless and under-replicated partitions, and for reassignments.
 
 use maud::{Markup, html};
 
@@ -30,19 +30,20 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let controls = html! {
         (input("Topic", "topic", visit.field("topic"), ""))
         (input("Partition", "partition", visit.field("partition"), "0"))
-        (input("Brokers, the leader first", "brokers", visit.field("brokers"), "2, 3, 4"))
-        button { "Move the replicas" }
+        (input("Brokers, preferred leader first", "brokers", visit.field("brokers"), "2, 3, 4"))
+        button { "Reassign" }
     };
+
     let all = counted(health.partitions, "partition");
     let lacking = health.leaderless.len() + health.under_replicated.len();
     let body = html! {
         div #partitions data-live {
             p.health {
-                @if lacking == 0 { (state(true, &format!("{all}, each with a leader and all replicas."))) }
-                @else { (state(false, &format!("{all}, {} of them without a leader or a replica.", count(lacking)))) }
+                @if lacking == 0 { (state(true, &format!("{all}, none leaderless or under-replicated."))) }
+                @else { (state(false, &format!("{all}, {} of them leaderless or under-replicated.", count(lacking)))) }
             }
-            h2 { "Moving: " (count(health.moving.len())) }
-            (table("Moves", &["Topic", "#Partition", "To brokers", "From brokers", "Action"], &moves, "No replica is on the move."))
+            h2 { "Reassignments: " (count(health.moving.len())) }
+            (table("Reassignments", &["Topic", "#Partition", "To brokers", "From brokers", "Action"], &moves, "No reassignments in progress."))
         }
         (visit.form("/partitions/move", &[], &controls))
         div #troubles data-live { (troubles(&health, NAMED_MAX)) }
@@ -50,10 +51,10 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     page("Partitions", body)
 }
 
-/// The partitions that lack a leader or a replica, the first of each kind by name.
+/// Renders the leaderless and the under-replicated partitions, listing at most `named_max` of each.
 pub(super) fn troubles(health: &Health, named_max: usize) -> Markup {
     let rows = |all: &[Partition]| {
-        // The brokers' own topics would fill the list, since their names come first.
+        // List internal topics last. Their names sort first, so they would otherwise fill the list.
         let (internal, others): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.topic.starts_with("__"));
         html! {
             @for [topic, partition, leader, replicas, in_sync, missing] in others.into_iter().chain(internal).take(named_max).map(Partition::row) {
@@ -62,7 +63,7 @@ pub(super) fn troubles(health: &Health, named_max: usize) -> Markup {
         }
     };
     html! {
-        @for (what, all) in [("Without a leader", &health.leaderless), ("Lacking a replica", &health.under_replicated)] {
+        @for (what, all) in [("Leaderless", &health.leaderless), ("Under-replicated", &health.under_replicated)] {
             @if !all.is_empty() {
                 h2 { (what) ": " (count(all.len())) " of " (counted(health.partitions, "partition")) }
                 (table(what, &["Topic", "#Partition", "Leader", "Replicas", "In sync", "Missing broker"], &rows(all), ""))
@@ -77,15 +78,16 @@ pub(in crate::cli::console) async fn reassign(visit: &Visit, client: &mut Client
     let ids = |text: &str| lenient::list(text).into_iter().map(value::number(0, i32::MAX)).collect();
     let replicas: Option<Vec<i32>> = (!visit.has("cancel")).then(|| visit.read("brokers", ids)).transpose()?;
     let notice = match &replicas {
-        None => format!("The move of partition {partition_index} of {topic} is cancelled."),
-        Some(none) if none.is_empty() => return Err(Failure::Usage("brokers: name one at least".to_owned())),
-        Some(brokers) => format!("Partition {partition_index} of {topic} moves to broker {}.", list(brokers)),
+        None => format!("The reassignment of partition {partition_index} of {topic} was canceled."),
+        Some(none) if none.is_empty() => return Err(Failure::Usage("brokers: specify at least one".to_owned())),
+        Some(brokers) => format!("Reassigning partition {partition_index} of {topic} to broker {}.", list(brokers)),
     };
+
     let partitions = vec![ReassignablePartition { partition_index, replicas }];
     let topics = vec![ReassignableTopic { name: topic.as_str().into(), partitions }];
     let request = AlterPartitionReassignmentsRequest { timeout_ms: timeout_ms(client), topics, ..Default::default() };
     let (response, what) =
-        (client.ask_controller(&request).await?, format!("moving partition {partition_index} of {topic}"));
+        (client.ask_controller(&request).await?, format!("reassigning partition {partition_index} of {topic}"));
     ClientError::check(&what, response.error_code, response.error_message.as_deref())?;
     for it in response.responses.iter().flat_map(|topic| &topic.partitions) {
         ClientError::check(&what, it.error_code, it.error_message.as_deref())?;

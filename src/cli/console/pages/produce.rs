@@ -1,4 +1,4 @@
-//! Writes one record.
+//! The page for producing a single record.
 
 use maud::html;
 
@@ -16,10 +16,10 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let (name, _) = named(visit, client).await?;
     let controls = html! {
         (input("Key", "key", "", "none"))
-        (input("Partition", "partition", "", "by the key"))
-        (choice("The value is", "as", &["text", "json", "hex", "null"], "text"))
+        (input("Partition", "partition", "", "by key"))
+        (choice("Value format", "as", &["text", "json", "hex", "null"], "text"))
         label { "Value" textarea name="value" rows="8" spellcheck="false" autofocus {} }
-        label { "Headers, one name=value on a line" textarea name="headers" rows="2" spellcheck="false" {} }
+        label { "Headers, one name=value per line" textarea name="headers" rows="2" spellcheck="false" {} }
         button { "Produce" }
     };
     page(
@@ -33,32 +33,35 @@ pub(in crate::cli::console) async fn send(visit: &Visit, client: &mut Client) ->
     let value = visit.read("value", |_| value(visit.field("value"), visit.field("as")))?;
     let headers = visit.read("headers", |_| headers(visit.field("headers")))?;
     let key = Some(visit.field("key").as_bytes()).filter(|key| !key.is_empty());
+
     let mut partitioner = Partitioner::new(&topic, visit.number("partition")?)?;
     (0..rand::random_range(0..topic.partitions.len().max(1))).for_each(|_| partitioner.turn());
     let partition = partitioner.partition(key);
+
     let mut sender = Sender::new(visit.site.connect(visit.session.login.as_ref(), client.timeout()).await?, topic, -1);
-    // A retry then writes the record only once.
+    // Use an idempotent producer so that a retry cannot duplicate the record.
     sender.become_idempotent().await?;
     let mut batch = sender.batch(partition, Compression::None);
     batch.push(&NewRecord { timestamp: now_ms(), key, value: value.as_deref(), headers: &headers });
     sender.send([(partition, batch)].into()).await?;
+
     let offset = sender.written().get(&partition).and_then(|written| written.first_offset);
     let at = offset.map(|offset| format!(", at offset {offset}")).unwrap_or_default();
-    done(format!("The message is written to partition {partition}{at}."), link("/messages", &[("topic", &name)]))
+    done(format!("The message was written to partition {partition}{at}."), link("/messages", &[("topic", &name)]))
 }
 
 fn value(typed: &str, form: &str) -> Result<Option<Vec<u8>>, String> {
-    // A browser sends each end of a line as CR LF, whatever was typed.
+    // Browsers submit every line ending as CR LF, regardless of what was typed.
     let text = typed.replace("\r\n", "\n");
     match form {
         "text" | "" => Ok(Some(text.into())),
         "json" => match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
             Ok(_) => Ok(Some(text.into())),
-            Err(error) => Err(format!("this is no JSON: {error}")),
+            Err(error) => Err(format!("invalid JSON: {error}")),
         },
         "hex" => from_hex(&text).map(Some),
         "null" if text.is_empty() => Ok(None),
-        _ => Err("a null value has no text".to_owned()),
+        _ => Err("must be empty if the format is null".to_owned()),
     }
 }
 

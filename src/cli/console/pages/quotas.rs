@@ -1,4 +1,4 @@
-//! How much clients may ask of each broker.
+//! The page for listing, setting and deleting client quotas.
 
 use maud::{Markup, html};
 
@@ -13,7 +13,7 @@ use crate::protocol::messages::describe_client_quotas::{EntityData, EntryData};
 
 const KINDS: [(EntityType, &str); 3] =
     [(EntityType::User, "User"), (EntityType::ClientId, "Client id"), (EntityType::Ip, "Address")];
-/// As a name, it stands for each that has no quota of its own.
+/// The name that represents a default entity, whose quota applies to all entities without their own.
 const DEFAULT: &str = "(default)";
 
 fn name(entry: &EntryData, kind: EntityType) -> &str {
@@ -26,18 +26,19 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     all.retain(|entry| KINDS.iter().any(|(kind, _)| is_found(name(entry, *kind))));
     all.sort_by_cached_key(|entry| KINDS.map(|(kind, _)| name(entry, kind).to_owned()));
     let (shown, pager) = visit.part_of(&all);
+
     let quotas: Vec<&str> = Quota::ALL.iter().map(|quota| quota.name()).collect();
     let controls = html! {
         @for (kind, label) in KINDS { (input(label, kind.name(), "", &format!("a name, or {DEFAULT}"))) }
-        (choice("Quota", "quota", &quotas, "")) (input("Each second", "rate", "", "10000000"))
+        (choice("Quota", "quota", &quotas, "")) (input("Rate per second", "rate", "", "10000000"))
         button { "Set" }
     };
-    let columns = ["User", "Client id", "Address", "Quota", "#Each second", "Action"];
+    let columns = ["User", "Client id", "Address", "Quota", "#Rate per second", "Action"];
     let body = html! {
-        p { "Each quota counts on each broker by itself. " (DEFAULT) " stands for each that has no quota of its own." }
+        p { "Each broker enforces quotas independently. " (DEFAULT) " applies to every user, client id or address without its own quota." }
         (visit.find_form("Name contains", &html! {}))
         (visit.folded_form("Set a quota", "/quotas/set", &[], &controls))
-        (table("Quotas", &columns, &html! { @for entry in shown { (rows(visit, entry)) } }, "No quota is there to be shown."))
+        (table("Quotas", &columns, &html! { @for entry in shown { (rows(visit, entry)) } }, "No quotas found."))
         (pager)
     };
     page("Quotas", body)
@@ -60,17 +61,18 @@ fn rows(visit: &Visit, entry: &EntryData) -> Markup {
 pub(in crate::cli::console) async fn set(visit: &Visit, client: &mut Client) -> Outcome {
     let (quota, remove) = (visit.read("quota", quota)?, visit.has("delete"));
     let part = |(kind, _): (EntityType, &str)| {
-        // What a page has shown is deleted under exactly its name.
+        // Do not trim the name when deleting: it comes from the listing and must match exactly.
         let name = if remove { visit.field(kind.name()) } else { visit.field(kind.name()).trim() };
         let entity_name = (name != DEFAULT).then(|| name.into());
         (!name.is_empty()).then(|| EntityData { entity_type: kind.name().into(), entity_name })
     };
     let entity: Vec<EntityData> = KINDS.into_iter().filter_map(part).collect();
     if entity.is_empty() {
-        return Err(Failure::Usage("Name a user, a client id or an address.".to_owned()));
+        return Err(Failure::Usage("Specify a user, a client id or an address.".to_owned()));
     }
+
     let value = if remove { 0.0 } else { visit.read("rate", rate)? };
     let ops = vec![OpData { key: quota.name().into(), value, remove }];
     alter(client, AlterClientQuotasEntry { entity, ops }, false, "setting the quota").await?;
-    done(format!("The quota is {}.", if remove { "deleted" } else { "set" }), "/quotas".to_owned())
+    done(format!("The quota was {}.", if remove { "deleted" } else { "set" }), "/quotas".to_owned())
 }

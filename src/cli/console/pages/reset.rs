@@ -1,4 +1,4 @@
-//! Moves a group's offsets: first a preview, then exactly the offsets that it has shown.
+//! The page for resetting a group's offsets. It shows a preview first, and then commits exactly the previewed offsets.
 
 use std::collections::BTreeMap;
 
@@ -26,12 +26,12 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     };
     let field = |label, name, hint| input(label, name, visit.field(name), hint);
     let body = html! {
-        p { "Sets where group " (group_link(name)) " goes on reading. Nothing changes before you have seen a preview." }
+        p { "Resets the committed offsets of group " (group_link(name)) ". Nothing changes until you confirm the preview." }
         form action="/group/reset" {
             input type="hidden" name="group" value=(name);
             (field("To offset or time (UTC)", "to", "start, end, 2026-01-31 14:00"))
-            (field("Or by so many records", "shift", "-10"))
-            (field("Only these topics", "topics", "all that it reads"))
+            (field("Or shift by this many records", "shift", "-10"))
+            (field("Only these topics", "topics", "all consumed topics"))
             button { "Preview" }
         }
         (preview)
@@ -46,14 +46,16 @@ async fn preview(visit: &Visit, client: &mut Client, group: &str) -> Result<Mark
     let target = match (to, visit.number("shift")?) {
         (Some(position), None) => Target::To(position),
         (None, Some(records)) => Target::Shift(records),
-        _ => return Err(Failure::Usage("Say either where to, or by how many records.".to_owned())),
+        _ => return Err(Failure::Usage("Specify either a position or a number of records to shift by.".to_owned())),
     };
+
     check_creates_nothing(client, group).await?;
     let before = committed(client, group).await?;
     let after = wanted(client, &topics, target, &before).await?;
     if after.is_empty() {
-        return Err(Failure::Usage("The group has no offsets there: name the topics, and a position.".to_owned()));
+        return Err(Failure::Usage("The group has no matching offsets: specify the topics and a position.".to_owned()));
     }
+
     let rows = html! {
         @for (key @ (topic, partition), after) in &after {
             tr {
@@ -61,7 +63,7 @@ async fn preview(visit: &Visit, client: &mut Client, group: &str) -> Result<Mark
                 td.n { (before.get(key).map_or_else(|| "none".to_owned(), count)) } td.n { (count(after)) }
                 td { @match before.get(key).map(|before| after - before) {
                     None => {}
-                    Some(0) => "stays",
+                    Some(0) => "unchanged",
                     Some(back @ ..0) => { "reads " (count(-back)) " again" }
                     Some(on) => { "skips " (count(on)) }
                 } }
@@ -71,13 +73,13 @@ async fn preview(visit: &Visit, client: &mut Client, group: &str) -> Result<Mark
     let in_the_way = active_members(client, group).await?;
     Ok(html! {
         h2 { "Preview" }
-        (table("Preview", &["Topic", "#Partition", "#Before", "#After", "The group"], &rows, ""))
-        @if let Some(members) = in_the_way { p.warning { "Stop " (members) " first: while a group has members, only they commit." } }
+        (table("Preview", &["Topic", "#Partition", "#Before", "#After", "Effect"], &rows, ""))
+        @if let Some(members) = in_the_way { p.warning { "Stop " (members) " first: while a group has members, only its members can commit offsets." } }
         (visit.form("/group/reset", &[("group", group), ("offsets", &written(&after))], &html! { button { "Set these offsets" } }))
     })
 }
 
-/// A topic's name has neither a colon nor a space.
+/// Encodes offsets as space-separated `topic:partition:offset` entries. Topic names cannot contain colons or spaces.
 fn written(offsets: &Offsets) -> String {
     offsets.iter().map(|((topic, partition), offset)| format!("{topic}:{partition}:{offset} ")).collect()
 }
@@ -89,7 +91,7 @@ fn read(text: &str) -> Result<Offsets, String> {
         Some(((topic.to_owned(), partition.parse().ok()?), offset.parse().ok().filter(|offset| *offset >= 0)?))
     };
     let all: Option<Offsets> = text.split_whitespace().map(one).collect();
-    all.filter(|all| !all.is_empty()).ok_or_else(|| "these are not those of a preview".to_owned())
+    all.filter(|all| !all.is_empty()).ok_or_else(|| "expected the offsets from a preview".to_owned())
 }
 
 pub(in crate::cli::console) async fn apply(visit: &Visit, client: &mut Client) -> Outcome {
@@ -99,7 +101,7 @@ pub(in crate::cli::console) async fn apply(visit: &Visit, client: &mut Client) -
     }
     commit(client, group, &offsets).await?;
     done(
-        format!("The group goes on from new offsets in {}.", counted(offsets.len(), "partition")),
+        format!("The group's offsets were reset in {}.", counted(offsets.len(), "partition")),
         link("/group", &[("group", group)]),
     )
 }

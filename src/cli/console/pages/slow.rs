@@ -1,4 +1,4 @@
-//! The latest slow requests of all brokers.
+//! The page that lists the latest slow requests of all brokers.
 
 use maud::html;
 
@@ -14,6 +14,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
         reports.iter().flat_map(|(broker, report)| report.slow.iter().map(move |it| (broker, it))).collect();
     all.sort_by_key(|(_, it)| std::cmp::Reverse(it.time_ms));
     let (shown, pager) = visit.part_of(&all);
+
     let rows = html! {
         @for (broker, it) in shown {
             tr {
@@ -22,11 +23,11 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
             }
         }
     };
-    let columns = ["Time (UTC)", "#Broker", "Request", "#Took", "User", "From"];
+    let columns = ["Time (UTC)", "#Broker", "Request", "#Duration", "User", "From"];
     let body = html! {
         p {
-            "Each broker's latest 100 requests that took 100 ms or more, without those that are meant to wait: fetches and joins. "
-            "Slow writes mostly come from a disk or a replica: " code { "ottla doctor" } " measures the one and checks the other."
+            "Each broker's latest 100 requests that took 100 ms or more, excluding fetches and joins, which wait by design. "
+            "Slow writes are usually caused by a disk or a replica: " code { "ottla doctor" } " checks both."
         }
         div #slow data-live {
             (show::gaps(&survey.gaps))

@@ -1,4 +1,4 @@
-//! What the pages of one topic have in common.
+//! The tabs and helpers shared by the pages of a topic.
 
 use maud::{Markup, html};
 
@@ -23,18 +23,18 @@ pub(super) fn tabs(visit: &Visit, topic: &str) -> Markup {
     }
 }
 
-/// Returns the topic that the request names, whether or not its partitions have leaders.
+/// Returns the name and metadata of the topic in the request, even if some of its partitions are leaderless.
 pub(super) async fn named(visit: &Visit, client: &mut Client) -> Result<(String, MetadataResponseTopic), Failure> {
     let name = visit.read("topic", value::topic)?;
     let found = client.metadata(Some(&[&name]), false).await?.topics.pop();
     let found = found.filter(|topic| topic.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    let mut topic = found.ok_or_else(|| Failure::NotFound(format!("There is no topic {name}.")))?;
+    let mut topic = found.ok_or_else(|| Failure::NotFound(format!("Topic {name} does not exist.")))?;
     ClientError::check(&format!("topic {name}"), topic.error_code, None)?;
     topic.partitions.sort_by_key(|partition| partition.partition_index);
     Ok((name, topic))
 }
 
-/// The client's timeout, as requests carry it.
+/// Returns the client's timeout in milliseconds, for the `timeout_ms` field of requests.
 pub(super) fn timeout_ms(client: &Client) -> i32 {
     i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX)
 }

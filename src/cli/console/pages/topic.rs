@@ -1,4 +1,4 @@
-//! One topic: its groups and its partitions.
+//! The page for one topic: its consumer groups and partitions.
 
 use std::collections::BTreeMap;
 
@@ -29,6 +29,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let offsets = survey.offsets(&groups, &|topic| topic == name).await;
     let bounds = survey.bounds(std::slice::from_ref(&topic)).await;
     let sizes = sizes(&mut survey, &name, partitions).await;
+
     let mut readers: Vec<_> =
         offsets.iter().map(|(group, offsets)| (bounds.lag(offsets), group, offsets.len())).collect();
     readers.sort_by_key(|(lag, ..)| std::cmp::Reverse(*lag));
@@ -39,10 +40,11 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     };
     let rows = html! { @for it in partitions { (row(&name, it, &bounds, sizes.get(&it.partition_index).copied())) } };
     let more = html! {
-        p.warning { "Keys then go to other partitions than before, and partitions cannot be taken away." }
-        (input("Partitions in all", "partitions", "", &(topic.partitions.len() + 1).to_string())) button { "Add" }
+        p.warning { "Adding partitions changes which partition each key maps to, and cannot be undone." }
+        (input("Total partitions", "partitions", "", &(topic.partitions.len() + 1).to_string())) button { "Add" }
     };
-    let delete = html! { (input("Type its name: all its records go", "confirm", "", "")) button { "Delete" } };
+    let delete = html! { (input("Type the topic name to delete it and all its records", "confirm", "", "")) button { "Delete" } };
+
     let body = html! {
         (tabs(visit, &name))
         div #topic data-live {
@@ -66,9 +68,9 @@ fn row(topic: &str, it: &MetadataResponsePartition, bounds: &Bounds, size: Optio
         (it.partition_index.to_string(), list(&it.replica_nodes), bounds.of(topic, it.partition_index));
     html! {
         tr {
-            td.n { a href=(link("/messages", &[("topic", topic), ("partition", &number)])) title="Its messages" { (number) } }
+            td.n { a href=(link("/messages", &[("topic", topic), ("partition", &number)])) title="View messages" { (number) } }
             td { @if it.leader_id < 0 { (state(false, "none")) } @else { (it.leader_id) } }
-            td { a href=(link("/partitions", &[("topic", topic), ("partition", &number), ("brokers", &replicas)])) title="Move them" { (replicas) } }
+            td { a href=(link("/partitions", &[("topic", topic), ("partition", &number), ("brokers", &replicas)])) title="Reassign replicas" { (replicas) } }
             td { (state(it.isr_nodes.len() >= it.replica_nodes.len(), &list(&it.isr_nodes))) }
             td.n { (count_if_known(range.map(|(start, _)| start))) }
             td.n { (count_if_known(range.map(|(_, end)| end))) }
@@ -77,7 +79,7 @@ fn row(topic: &str, it: &MetadataResponsePartition, bounds: &Bounds, size: Optio
     }
 }
 
-/// The bytes of each partition on its leader's disk.
+/// Returns the size of each partition on its leader's disk, in bytes.
 async fn sizes(survey: &mut Survey<'_>, topic: &str, partitions: &[MetadataResponsePartition]) -> BTreeMap<i32, i64> {
     let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     partitions.iter().for_each(|it| led.entry(it.leader_id).or_default().push(it.partition_index));
@@ -96,7 +98,7 @@ pub(in crate::cli::console) async fn add_partitions(visit: &Visit, client: &mut 
     for it in client.ask_controller(&request).await?.results {
         ClientError::check(&format!("adding partitions to topic {name}"), it.error_code, it.error_message.as_deref())?;
     }
-    done(format!("Topic {name} has {count} partitions now."), link("/topic", &[("topic", &name)]))
+    done(format!("Topic {name} now has {count} partitions."), link("/topic", &[("topic", &name)]))
 }
 
 pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
@@ -107,5 +109,5 @@ pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) 
     for it in delete_topics(client, &[&name]).await? {
         ClientError::check(&format!("deleting topic {name}"), it.error_code, it.error_message.as_deref())?;
     }
-    done(format!("Topic {name} is deleted."), "/topics".to_owned())
+    done(format!("Topic {name} was deleted."), "/topics".to_owned())
 }

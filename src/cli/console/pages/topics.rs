@@ -1,4 +1,4 @@
-//! All topics, each with the groups that read it.
+//! The page that lists all topics with their consumer groups.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
-/// Groups that are named beside a topic: those that are furthest behind.
+/// The maximum number of groups listed per topic. The groups with the highest lag are shown.
 const GROUPS_NAMED_MAX: usize = 3;
 
 pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
@@ -28,6 +28,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let groups = survey.groups().await;
     let offsets = survey.offsets(&groups, &|topic| names.contains(topic)).await;
     let bounds = survey.bounds(topics).await;
+
     let rows = html! {
         @for topic in topics {
             tr {
@@ -49,11 +50,11 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     };
     let columns = ["Topic", "State", "#Partitions", "#Replicas", "#Offsets", "Groups and their lag"];
     let body = html! {
-        (visit.find_form("Name contains", &tick("Internal ones too", "internal", visit.has("internal"))))
+        (visit.find_form("Name contains", &tick("Include internal topics", "internal", visit.has("internal"))))
         (visit.folded_form("Create a topic", "/topics/create", &[], &controls))
         div #topics data-live {
             (show::gaps(&survey.gaps))
-            (table("Topics", &columns, &rows, "No topic is there to be shown."))
+            (table("Topics", &columns, &rows, "No topics found."))
             (pager)
         }
     };
@@ -65,7 +66,7 @@ fn health(topic: &MetadataResponseTopic) -> Markup {
     let lacking = topic.partitions.iter().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count();
     match (leaderless, lacking) {
         (0, 0) => state(true, "healthy"),
-        (0, _) => state(false, &format!("{} short of a replica", counted(lacking, "partition"))),
+        (0, _) => state(false, &format!("{} under-replicated", counted(lacking, "partition"))),
         _ => state(false, &format!("{} without a leader", counted(leaderless, "partition"))),
     }
 }
@@ -94,5 +95,5 @@ pub(in crate::cli::console) async fn create(visit: &Visit, client: &mut Client) 
     for it in client.ask_controller(&request).await?.topics {
         ClientError::check(&format!("creating topic {name}"), it.error_code, it.error_message.as_deref())?;
     }
-    done(format!("Topic {name} is created."), link("/topic", &[("topic", &name)]))
+    done(format!("Topic {name} was created."), link("/topic", &[("topic", &name)]))
 }

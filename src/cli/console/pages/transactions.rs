@@ -1,4 +1,4 @@
-//! Transactional ids, and transactions that hang.
+//! The page for transactional ids and hanging transactions.
 
 use maud::{Markup, html};
 
@@ -20,6 +20,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let mut all = with_retries(client, async |client| known::all(client, &filter).await).await?;
     all.retain(|known| is_found(&known.told.transactional_id));
     let (shown, pager) = visit.part_of(&all);
+
     let rows = html! {
         @for known in shown {
             @let more = known.partitions().count().saturating_sub(PARTITIONS_NAMED_MAX);
@@ -34,15 +35,15 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
         }
     };
     let columns = ["Transactional id", "State", "#Open for", "Partitions", "#Producer id", "#Coordinator"];
-    let listed = html! { (table("Transactions", &columns, &rows, "No transaction is there to be shown.")) (pager) };
+    let listed = html! { (table("Transactions", &columns, &rows, "No transactions found.")) (pager) };
     let hanging = if visit.has("hanging") { Some(hanging(visit, client).await?) } else { None };
     let body = html! {
-        (visit.find_form("Id contains", &tick("Ended ones too", "ended", visit.has("ended"))))
-        // The search for hanging transactions asks every partition, and is not repeated.
+        (visit.find_form("Id contains", &tick("Include completed transactions", "ended", visit.has("ended"))))
+        // Disable auto-refresh after a search for hanging transactions, because that search queries every partition.
         div #transactions data-live[hanging.is_none()] { (listed) }
         h2 { "Hanging transactions" }
-        p { "A transaction hangs if no coordinator will end it in a partition. Consumers with read_committed stop before it." }
-        form action="/transactions" { (input("In topic", "hanging", visit.field("hanging"), "all")) button { "Look for them" } }
+        p { "A hanging transaction is open in a partition, but no coordinator will complete it. It blocks read_committed consumers." }
+        form action="/transactions" { (input("In topic", "hanging", visit.field("hanging"), "all")) button { "Search" } }
         @if let Some(hanging) = hanging { (hanging) }
     };
     page("Transactions", body)
@@ -60,5 +61,5 @@ async fn hanging(visit: &Visit, client: &mut Client) -> Result<Markup, Failure> 
             }
         }
     };
-    Ok(table("Hanging transactions", &["Topic", "#Partition", "Why it hangs", "What ends it"], &rows, "None hangs."))
+    Ok(table("Hanging transactions", &["Topic", "#Partition", "Reason", "Command to abort"], &rows, "No hanging transactions."))
 }

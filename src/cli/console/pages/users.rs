@@ -1,4 +1,4 @@
-//! Users who sign in with a password.
+//! The page for managing users who authenticate with a password.
 
 use maud::html;
 
@@ -14,11 +14,12 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     all.retain(|it| is_found(&it.user));
     all.sort_by(|a, b| a.user.cmp(&b.user));
     let (shown, pager) = visit.part_of(&all);
+
     let rows = html! {
         @for it in shown {
             tr {
                 td { bdi { (it.user.as_str()) } } td { (mechanisms(it).join(", ")) }
-                td { a href=(link("/acls", &[("find", &format!("User:{}", it.user))])) { "Rights" } }
+                td { a href=(link("/acls", &[("find", &format!("User:{}", it.user))])) { "ACLs" } }
             }
         }
     };
@@ -27,12 +28,12 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
         label { "Password" input type="password" name="password" required autocomplete="new-password"; }
         button { "Set the password" }
     };
-    let delete = html! { (input("User; the rights and quotas stay", "user", "", "")) button { "Delete" } };
+    let delete = html! { (input("User (ACLs and quotas are kept)", "user", "", "")) button { "Delete" } };
     let body = html! {
         (visit.find_form("Name contains", &html! {}))
-        (table("Users", &["User", "Mechanisms", "More"], &rows, "No user is there to be shown."))
+        (table("Users", &["User", "Mechanisms", "More"], &rows, "No users found."))
         (pager)
-        p.quiet { "The admin of the brokers' configuration is not among them, nor are users with a certificate or a token." }
+        p.quiet { "This list excludes the admin user from the broker configuration, and users who authenticate with a certificate or token." }
         (visit.folded_form("Create a user, or change a password", "/users/set", &[], &set))
         (visit.folded_form("Delete a user", "/users/delete", &[], &delete))
     };
@@ -42,14 +43,14 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
 pub(in crate::cli::console) async fn set(visit: &Visit, client: &mut Client) -> Outcome {
     let (name, password) = (visit.read("user", value::user)?, visit.field("password"));
     if password.is_empty() {
-        return Err(Failure::Usage("password: it is empty".to_owned()));
+        return Err(Failure::Usage("password: must not be empty".to_owned()));
     }
     set_password(client, &name, password).await?;
-    done(format!("User {name} has the new password."), "/users".to_owned())
+    done(format!("The password of user {name} was set."), "/users".to_owned())
 }
 
 pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
     let name = visit.read("user", value::user)?;
     delete_password(client, &name, false).await?;
-    done(format!("User {name} is deleted."), "/users".to_owned())
+    done(format!("User {name} was deleted."), "/users".to_owned())
 }
