@@ -1,7 +1,6 @@
-//! The aborted transactions of one segment, and their file beside it.
+//! The index of a segment's aborted transactions, and the file that is stored next to the segment.
 //!
-//! The index is made from that segment alone, so it needs no state of what came before. The file is a cache with a CRC:
-//! if it is missing or bad, the segment is read again.
+//! The index is built from its own segment only, so it needs no state from earlier segments. The file is a CRC-protected cache: if it is missing or corrupt, the segment is scanned again.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,49 +13,49 @@ use super::index::{put_point, read_point};
 use crate::ids::{Offset, ProducerId};
 use crate::protocol::batch::crc32c;
 
-/// Ends with the format's version.
+/// The file magic. Its last byte is the format version.
 const MAGIC: [u8; 4] = *b"OTA1";
 
 /// An aborted transaction of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Aborted {
-    /// The offset of its marker.
+    /// The offset of the abort marker.
     pub marker: Offset,
-    /// Its producer.
+    /// The id of the producer that ran the transaction.
     pub producer: ProducerId,
-    /// The offset of its first record; from a segment's index, of its first record in that segment.
+    /// The offset of the transaction's first record. In a segment's index, this is its first record within that segment.
     pub first: Offset,
 }
 
 impl Aborted {
-    /// Whether a reader of these offsets has to know of it.
+    /// Returns whether the transaction overlaps `range`, in which case a consumer of that range needs to know about it.
     #[must_use]
     pub fn overlaps(&self, range: &Range<Offset>) -> bool {
         self.first < range.end && self.marker >= range.start
     }
 }
 
-/// A batch of a transaction.
+/// A record batch or marker that belongs to a transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TransactionalBatch {
     pub(super) producer: ProducerId,
     pub(super) offset: Offset,
-    /// For a marker, whether it commits.
+    /// `Some(true)` for a commit marker, `Some(false)` for an abort marker, and `None` for a data batch.
     pub(super) commits: Option<bool>,
 }
 
-/// The transactions of a segment from its start up to a point.
+/// The transactions of a segment, indexed from the start of the segment up to `end`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct AbortedIndex {
-    /// All entries before this point are committed, so no truncation changes the index.
+    /// The end of the indexed range. All earlier entries are committed, so a truncation never invalidates the index.
     pub(super) end: Point,
-    /// In the order of their markers.
+    /// The aborted transactions, sorted by marker offset.
     aborted: Vec<Aborted>,
-    /// The most offsets between an aborted transaction's first record and its marker: bounds a search.
+    /// The largest offset distance between an aborted transaction's first record and its marker. Used to bound searches.
     longest: i64,
     /// The first offsets of the transactions that are open at `end`.
     open: BTreeMap<ProducerId, Offset>,
-    /// Each producer's first marker, and whether it commits: it ends what earlier segments leave open.
+    /// The offset of each producer's first marker, and whether it is a commit. That marker ends any transaction left open by earlier segments.
     first_markers: BTreeMap<ProducerId, (Offset, bool)>,
 }
 
@@ -65,7 +64,7 @@ impl AbortedIndex {
         Self { end: start, ..Self::default() }
     }
 
-    /// Adds the next batch of a transaction.
+    /// Adds the next transactional batch of the segment to the index.
     pub(super) fn add(&mut self, TransactionalBatch { producer, offset, commits }: TransactionalBatch) {
         let Some(commits) = commits else {
             self.open.entry(producer).or_insert(offset);
@@ -82,24 +81,24 @@ impl AbortedIndex {
         self.aborted.push(aborted);
     }
 
-    /// The aborted transactions that overlap a range, and end in this segment.
+    /// Returns the aborted transactions that overlap `range` and end in this segment.
     pub(super) fn aborted_in(&self, range: &Range<Offset>) -> impl Iterator<Item = Aborted> {
         let from = self.aborted.partition_point(|it| it.marker < range.start);
         let near = self.aborted[from..].iter().take_while(|it| it.marker.0 - self.longest < range.end.0);
         near.filter(|it| it.overlaps(range)).copied()
     }
 
-    /// The open transactions that began before an offset, each with its first offset.
+    /// Returns the producer and first offset of each open transaction that started before `end`.
     pub(super) fn open_before(&self, end: Offset) -> impl Iterator<Item = (ProducerId, Offset)> {
         self.open.iter().map(|(producer, first)| (*producer, *first)).filter(move |(_, first)| *first < end)
     }
 
-    /// The offset of a producer's first marker, and whether it commits.
+    /// Returns the offset of the producer's first marker in this segment, and whether it is a commit marker.
     pub(super) fn first_marker(&self, producer: ProducerId) -> Option<(Offset, bool)> {
         self.first_markers.get(&producer).copied()
     }
 
-    /// The bytes of the file.
+    /// Encodes the index file.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = Vec::new();
         put_point(&mut body, self.end);
@@ -123,7 +122,7 @@ impl AbortedIndex {
         [&MAGIC[..], &crc32c(&[&body]).to_be_bytes(), &body].concat()
     }
 
-    /// Reads the bytes of a file.
+    /// Decodes an index file.
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
         let mut from = Reader::new(bytes.clone());
         if from.array()? != MAGIC || from.u32()? != crc32c(&[&bytes[8..]]) {

@@ -1,12 +1,10 @@
-//! Appending: reserving space, writing entries, and rolling to a new segment.
+//! The append path: reserving disk space, writing entries, and rolling to a new segment.
 //!
 //! # Invariants
-//! - Indexes are contiguous and terms do not fall. This is checked before anything is written.
-//! - Entries are written into allocated space, so that a full disk is an error before the write, not during it.
-//! - Batches never fill the disk. They leave some free space on the filesystem, and some allocated space after each
-//!   log's end, to Raft's own entries and to commands, which may make room again.
-//! - Readers see entries only after these were written in full. After a failed write the log takes no more writes,
-//!   since it is not known what stands behind its end.
+//! - Indexes are contiguous and terms never decrease. Both are checked before anything is written.
+//! - Entries are written into preallocated space, so a full disk is detected before a write rather than during it.
+//! - Record batches never fill the disk. They leave some free space on the filesystem, and some preallocated space at the end of each log, for Raft-internal entries and for commands that can free up space.
+//! - Entries become visible to readers only after they are completely written. After a failed write the log accepts no more writes, because the file contents past its end are unknown.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -21,25 +19,23 @@ use super::partition_log::{Appended, Log, Writer};
 use super::segment::Segment;
 use crate::ids::{RaftIndex, Term, Timestamp};
 
-/// Allocated space after a log's end that batches leave to commands and to Raft's own entries, which reserve none.
+/// Preallocated space at the end of a log that record batches must not use. It is kept for commands, and for Raft-internal entries, which are appended without a reservation.
 pub(super) const SLACK_BYTES: u64 = 16 << 10;
-/// What commands leave of [`SLACK_BYTES`] to Raft's own entries.
+/// The part of [`SLACK_BYTES`] that commands must leave for other Raft-internal entries.
 const RAFT_BYTES: u64 = 8 << 10;
-/// Free space that batches leave on the filesystem, at most a [`KEPT_FREE_PART`]th of it: for commands, the segments
-/// that these roll to, the journal and index files.
+/// The free filesystem space that record batches must not use, capped at 1/[`KEPT_FREE_PART`] of the filesystem. It is kept for commands, the segments that commands roll to, the journal and index files.
 const KEPT_FREE_BYTES: u64 = 16 << 20;
 const KEPT_FREE_PART: u64 = 32;
-/// The most entries in one write.
+/// The maximum number of entries in one write.
 const WRITE_MAX: usize = 256;
 
 impl Log {
-    /// Appends entries at the log's end. They are readable on return, and durable only after a flush.
-    /// The first entry of a log that never had any may have any index (openraft: 0).
+    /// Appends entries to the log. They are readable on return, but durable only after a flush. The very first entry of a log may have any index (openraft uses 0).
     ///
     /// # Errors
-    /// [`LogError::Gap`], [`LogError::TermFalls`], [`LogError::NotABatch`], [`LogError::OffsetsUsedUp`]: nothing was
-    /// written. [`LogError::Full`]: only the entries that fit were written. This does not happen within what
-    /// [`Log::reserve`] granted. After any other error the log takes no more writes.
+    /// - [`LogError::Gap`], [`LogError::TermFalls`], [`LogError::NotABatch`] or [`LogError::OffsetsUsedUp`]: nothing was written.
+    /// - [`LogError::Full`]: only the entries that fit were written. This cannot happen within the space reserved by [`Log::reserve`].
+    /// - After any other error, the log accepts no more writes.
     ///
     /// # Panics
     /// If `entries` is empty.
@@ -51,11 +47,10 @@ impl Log {
         self.append_stamped(&mut writer, &stamped)
     }
 
-    /// Appends as [`Log::append`] does, if it need not wait: the active segment has space for all entries, and no other
-    /// thread holds the writer's lock. Otherwise writes nothing and returns `None`.
+    /// Like [`Log::append`], but only if the append does not have to wait: the active segment must have space for all entries, and the writer lock must be free. Otherwise writes nothing and returns `None`.
     ///
     /// # Errors
-    /// As for [`Log::append`].
+    /// Returns the same errors as [`Log::append`].
     pub fn try_append(&self, entries: &[NewEntry]) -> Option<Result<Appended, LogError>> {
         let mut writer = self.writer_if_free()?;
         match self.check_writable(&writer).and_then(|()| self.stamp(entries)) {
@@ -65,7 +60,7 @@ impl Log {
         }
     }
 
-    /// Whether the active segment has allocated space for all entries, and none of them begins a new one.
+    /// Returns whether all entries fit into the active segment's preallocated space without causing a roll.
     fn has_place(&self, writer: &Writer, entries: &[StampedEntry]) -> bool {
         let Some(active) = self.active() else { return false };
         let (mut since, mut left) = {
@@ -88,6 +83,7 @@ impl Log {
                 let state = segment.lock();
                 (state.limit, state.end.pos, state.since().or(time_of(first)))
             };
+
             let span_ms = writer.config.span_ms(self.id, segment.name);
             let mut bytes = first.size();
             let mut count = 1;
@@ -99,22 +95,23 @@ impl Log {
                 count += 1;
                 since = since.or(time_of(next));
             }
+
             allocate(&segment, end + bytes, u64::MAX)?;
             let (now, later) = rest.split_at(count);
             self.write(&segment, end, now)?;
             self.publish(&segment, now);
             rest = later;
         }
+
         let shared = self.shared();
         let last = shared.last.expect("an entry was just appended");
         Ok(Appended { last, next_offset: shared.next_offset })
     }
 
-    /// Reserves space for `bytes` bytes of batches, and for commands and some of Raft's own entries after them,
-    /// whatever else fills the disk. `bytes` counts from the log's end, and so includes unused earlier reservations.
+    /// Reserves disk space for `bytes` bytes of record batches, plus slack for commands and a few Raft-internal entries. The space stays available even if the disk fills up. `bytes` is counted from the end of the log, so it includes unused earlier reservations.
     ///
     /// # Errors
-    /// [`LogError::Full`], also if there is only the space left that is kept for commands. Nothing was changed.
+    /// [`LogError::Full`] if there is not enough space, not counting the space kept for commands. Nothing was changed.
     pub fn reserve(&self, bytes: u64) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.check_writable(&writer)?;
@@ -123,6 +120,7 @@ impl Log {
             // The first index is not known yet. Raft appends its first entry without a reservation, before any batch.
             return self.check_room(needed).map(drop);
         };
+
         let segment = match self.active().filter(|active| fits(active, bytes)) {
             Some(segment) => segment,
             None => {
@@ -130,6 +128,7 @@ impl Log {
                 self.roll_to(&mut writer, first, needed)?
             }
         };
+
         let (end, missing) = {
             let state = segment.lock();
             (state.end.pos, state.end.pos.saturating_add(needed).saturating_sub(state.allocated))
@@ -140,7 +139,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether [`Log::reserve`] has nothing to do: the active segment has space for `bytes` bytes. Does not block.
+    /// Returns whether the active segment already has space for `bytes` bytes, so that [`Log::reserve`] is not needed. Does not block.
     #[must_use]
     pub fn has_reserved(&self, bytes: u64) -> bool {
         let Some(active) = self.active().filter(|_| self.check_not_failed().is_ok()) else { return false };
@@ -149,11 +148,10 @@ impl Log {
         end <= state.limit && end.saturating_add(SLACK_BYTES) <= state.allocated
     }
 
-    /// Reserves space for commands, which may use what batches leave. So those that make room (a new log start, a
-    /// topic's deletion, other configs) can be written on a full disk.
+    /// Reserves disk space for commands. Commands may use the space that is off limits to record batches, so that commands that free up space (advancing the log start offset, deleting a topic, changing configs) can be written on a full disk.
     ///
     /// # Errors
-    /// [`LogError::Full`] if that space is used up, too. Nothing was changed.
+    /// [`LogError::Full`] if the space kept for commands is also used up. Nothing was changed.
     pub fn reserve_command(&self, bytes: u64) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.check_writable(&writer)?;
@@ -161,18 +159,20 @@ impl Log {
         let Some(first) = self.shared().next_index() else {
             return if self.disk.space()?.free_bytes < needed { Err(LogError::Full) } else { Ok(()) };
         };
+
         let active = self.active();
         let granted = match active.as_ref().filter(|active| fits(active, bytes)) {
             Some(active) => {
                 let end = active.lock().end.pos;
-                // Allocating ahead would give the whole reserve to the first few logs.
+                // Limit preallocation, or the first few logs would consume all the space kept for commands.
                 allocate(active, end.saturating_add(needed), self.disk.space().map_or(0, room_for_batches))
             }
             None => self.roll_to(&mut writer, first, needed).map(drop),
         };
+
         match (granted, active) {
             (Err(LogError::Full), Some(active)) => {
-                // On a full disk the active segment takes the command, past its limit and into the space kept for that.
+                // On a full disk, let the active segment exceed its size limit and write the command into its slack space.
                 let end = active.lock().end.pos;
                 allocate(&active, end.saturating_add(bytes).saturating_add(RAFT_BYTES), u64::MAX)?;
                 raise_limit(&active, bytes);
@@ -182,18 +182,18 @@ impl Log {
         }
     }
 
-    /// How many bytes may be allocated for batches; an error if there are fewer than `bytes`.
+    /// Returns the number of bytes that may be allocated for record batches, or an error if that is less than `bytes`.
     fn check_room(&self, bytes: u64) -> Result<u64, LogError> {
         let room = room_for_batches(self.disk.space()?);
         if room < bytes { Err(LogError::Full) } else { Ok(room) }
     }
 
-    /// Whether the active segment is due to be rolled for its age: `segment.ms` after the first call, if its batches
-    /// have no timestamps. Other segments are rolled by [`Log::append`], for which this looks up the first timestamp.
-    /// So the first call after a start may block for a moment.
+    /// Returns whether the active segment should be rolled because of its age. This applies only to a segment whose batches have no timestamps, which is due `segment.ms` after the first call.
+    ///
+    /// Segments with timestamps are rolled by [`Log::append`], which relies on this method to load the segment's first timestamp. The first call after startup may therefore block briefly.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn roll_due(&self, now: Timestamp) -> Result<bool, LogError> {
         let Some(active) = self.active() else { return Ok(false) };
         let end = active.lock().end.offset;
@@ -205,7 +205,7 @@ impl Log {
         Ok(now.0.saturating_sub(seen.0) >= span_ms)
     }
 
-    /// Begins a new segment, unless the active one is empty.
+    /// Rolls to a new segment, unless the active segment is empty.
     ///
     /// # Errors
     /// [`LogError::Full`] if there is no space for a new segment. Nothing was changed.
@@ -219,7 +219,7 @@ impl Log {
             (state.end.pos, state.allocated.saturating_sub(state.end.pos))
         };
         if end > 0 {
-            // What was reserved in the old segment must be there in the new one.
+            // Carry the space reserved in the old segment over to the new one.
             let segment = self.roll_to(&mut writer, first, reserved.max(SLACK_BYTES))?;
             raise_limit(&segment, reserved);
         }
@@ -231,6 +231,7 @@ impl Log {
             let shared = self.shared();
             (shared.next_index(), shared.last_term(), shared.next_offset)
         };
+
         let mut stamped = Vec::with_capacity(entries.len());
         for entry in entries {
             let expected = next.unwrap_or(entry.id.index);
@@ -243,6 +244,7 @@ impl Log {
             if entry.id.term > Term::MAX {
                 return Err(LogError::NotABatch(entry.id));
             }
+
             let one = StampedEntry::new(entry, offset).ok_or(LogError::NotABatch(entry.id))?;
             let at = Point { pos: 0, index: expected, offset };
             offset = at.step(&one.header, u64::MAX).map_err(|_| LogError::OffsetsUsedUp)?.offset;
@@ -252,7 +254,7 @@ impl Log {
         Ok(stamped)
     }
 
-    /// The segment that an entry goes to: the active one if the entry fits, otherwise a new one.
+    /// Returns the segment to append `entry` to: the active segment if the entry fits, otherwise a new one.
     fn segment_for(&self, writer: &mut Writer, entry: &StampedEntry) -> Result<Arc<Segment>, LogError> {
         let active = self.active();
         if let Some(active) = active.as_ref().filter(|active| fits(active, entry.size())) {
@@ -263,14 +265,15 @@ impl Log {
             if !is_beyond(since, writer.config.span_ms(self.id, active.name), entry) {
                 return Ok(Arc::clone(active));
             }
-            // What was reserved in the old segment must be there in the new one.
+            // Carry the space reserved in the old segment over to the new one.
             return match self.roll_to(writer, entry.id.index, reserved.max(entry.size())) {
                 Err(LogError::Full) => Ok(Arc::clone(active)),
                 rolled => rolled.inspect(|segment| raise_limit(segment, reserved)),
             };
         }
+
         match (self.roll_to(writer, entry.id.index, entry.size()), active) {
-            // On a full disk the active one exceeds its limit: an entry that Raft cannot append would end the group.
+            // On a full disk, let the active segment exceed its size limit, because a failed append would shut down the Raft group.
             (Err(LogError::Full), Some(active)) => {
                 let end = active.lock().end.pos;
                 allocate(&active, end + entry.size(), u64::MAX).map(|()| active)
@@ -279,7 +282,7 @@ impl Log {
         }
     }
 
-    /// Begins a new segment at the log's end, with space for `bytes` bytes.
+    /// Starts a new segment at the end of the log, with space for `bytes` bytes.
     fn roll_to(&self, writer: &mut Writer, first: RaftIndex, bytes: u64) -> Result<Arc<Segment>, LogError> {
         let name = self.shared().next_name(first, writer.generation);
         let segment = self.create(writer, name, bytes)?;
@@ -292,8 +295,9 @@ impl Log {
             shared.activate(&segment);
             sealed
         };
+
         if let Some(sealed) = sealed {
-            // Gives back what was allocated ahead. No view reaches past the data's end.
+            // Release the unused preallocated space. This is safe because no mapped view extends past the end of the data.
             let end = sealed.lock().end.pos;
             if let Err(error) = sealed.file.set_len(end) {
                 return Err(self.stop(error));
@@ -304,7 +308,7 @@ impl Log {
         Ok(segment)
     }
 
-    /// Creates a segment's file with space for `bytes` bytes, and more if the disk has it.
+    /// Creates a segment file and preallocates at least `bytes` bytes, or more if the disk has space.
     pub(super) fn create(&self, writer: &mut Writer, name: SegmentName, bytes: u64) -> Result<Arc<Segment>, LogError> {
         let limit = writer.config.segment_bytes;
         let ahead = bytes.max(step(0).min(limit));
@@ -316,9 +320,9 @@ impl Log {
             Err(LogError::Full) if ahead > bytes => create(bytes)?,
             created => created?,
         };
+
         if writer.last_durable_generation != name.generation {
-            // The first file of a generation supersedes older entries. If a power cut took only this file, later ones
-            // of its generation would seem to follow those entries. So its name must be durable before there are any.
+            // The first file of a generation supersedes older entries. If a power failure lost only this file, later files of the generation would appear to continue the superseded entries. Sync its directory entry before any later file is created.
             self.disk.sync_dir(&self.dir).map_err(|error| self.stop(error))?;
             writer.last_durable_generation = name.generation;
         }
@@ -360,19 +364,17 @@ impl Log {
     }
 }
 
-/// How much of a disk's free space batches may take.
+/// Returns how much of a disk's free space record batches may use.
 pub(crate) fn room_for_batches(space: Space) -> u64 {
     space.free_bytes.saturating_sub(kept_free(space))
 }
 
-/// Whether a disk counts as full, with `margin` times the usual margin: what batches may still take is so little that
-/// large ones are refused, and the rest will be soon.
+/// Returns whether a disk counts as full: so little space is left for record batches that large ones are rejected and the others soon will be. `margin` multiplies the default threshold.
 pub(crate) fn is_disk_full(space: Space, margin: u64) -> bool {
     room_for_batches(space) <= margin * kept_free(space) / 4
 }
 
-/// Whether a follower may store a coordinator's records in the reserve. They may end transactions, which only their
-/// leader knows, so they must leave some of it to commands.
+/// Returns whether a follower may write `bytes` bytes of coordinator records into the reserved free space. Such records may end transactions, but only the leader knows whether they do, so they must leave part of the reserve for commands.
 pub(crate) fn has_reserve_left(space: Space, bytes: u64) -> bool {
     space.free_bytes.saturating_sub(bytes) > kept_free(space) / 4
 }
@@ -381,30 +383,30 @@ fn kept_free(space: Space) -> u64 {
     KEPT_FREE_BYTES.min(space.total_bytes / KEPT_FREE_PART)
 }
 
-/// The highest timestamp of a batch, if it has one.
+/// Returns the max timestamp of a batch, if it has one.
 fn time_of(entry: &StampedEntry) -> Option<Timestamp> {
     Some(Timestamp(entry.header.max_timestamp)).filter(|time| *time > NO_TIMESTAMP)
 }
 
-/// Whether a batch is so much later than a segment's first (`since`) that it begins a new segment.
+/// Returns whether the batch's timestamp is more than `span_ms` after the segment's first timestamp (`since`), so that the batch starts a new segment.
 fn is_beyond(since: Option<Timestamp>, span_ms: i64, entry: &StampedEntry) -> bool {
     let (Some(since), Some(time)) = (since, time_of(entry)) else { return false };
     time.0.saturating_sub(since.0) > span_ms
 }
 
-/// Whether a segment takes an entry of `bytes` bytes.
+/// Returns whether an entry of `bytes` bytes fits within the segment's size limit. Any entry fits into an empty segment.
 fn fits(segment: &Arc<Segment>, bytes: u64) -> bool {
     let state = segment.lock();
     state.end.pos == 0 || state.end.pos.saturating_add(bytes) <= state.limit
 }
 
-/// Raises a segment's limit so that it takes `bytes` more bytes.
+/// Raises the segment's size limit so that `bytes` more bytes fit.
 fn raise_limit(segment: &Segment, bytes: u64) {
     let mut state = segment.lock();
     state.limit = state.limit.max(state.end.pos.saturating_add(bytes));
 }
 
-/// Allocates a segment's space up to `needed`, and further ahead if `room` and the disk allow it.
+/// Allocates the segment file up to position `needed`, and preallocates further if `room` and the free disk space allow.
 fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
     let (allocated, end, limit) = {
         let state = segment.lock();
@@ -413,6 +415,7 @@ fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
     if needed <= allocated {
         return Ok(());
     }
+
     let ahead = needed.max((end + step(end)).min(limit).min(allocated.saturating_add(room)));
     let to = match segment.file.allocate(allocated, ahead - allocated) {
         Ok(()) => ahead,
@@ -426,8 +429,7 @@ fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Allocates [`SLACK_BYTES`] after the end of a log that is opened or closed, or what a full disk has left of that.
-/// Returns the end of the allocated space.
+/// Allocates [`SLACK_BYTES`] past the end of a log that is being opened or closed, or less if the disk is nearly full. Returns the end of the allocated space.
 pub(super) fn allocate_slack(file: &dyn DiskFile, end: u64) -> io::Result<u64> {
     let mut bytes = SLACK_BYTES;
     while bytes > 0 {
@@ -439,7 +441,7 @@ pub(super) fn allocate_slack(file: &dyn DiskFile, end: u64) -> io::Result<u64> {
     Ok(end)
 }
 
-/// By how much the space of a segment with `end` bytes grows.
+/// Returns the preallocation step for a segment that is `end` bytes long.
 fn step(end: u64) -> u64 {
     const KIB: u64 = 1 << 10;
     const MIB: u64 = 1 << 20;
@@ -474,16 +476,16 @@ mod tests {
         kit.append(1, batch(0, 1, 50));
         assert!(at_once(&kit, 1, batch(1, 1, 50)));
         assert!(!at_once(&kit, 2, batch(2, 1, 500_000)), "there is no space");
-        kit.log.reserve(500_100).expect("there is room");
+        kit.log.reserve(500_100).expect("there is space");
         {
             let _makes_room = kit.log.writer();
             let tried = thread::scope(|threads| threads.spawn(|| at_once(&kit, 2, batch(2, 1, 50))).join());
-            assert!(!tried.expect("it does not wait"), "another thread holds the writer");
+            assert!(!tried.expect("try_append does not block"), "another thread holds the writer lock");
         }
         assert!(at_once(&kit, 2, batch(2, 1, 500_000)));
         kit.log.reconfigure(LogConfig { segment_bytes: SEGMENT_BYTES, segment_ms: 1_000, segment_jitter_ms: 0 });
-        assert!(at_once(&kit, 3, timed_batch(3, 1, 50, 1_001_000)), "its time is within the segment's");
-        assert!(!at_once(&kit, 4, timed_batch(4, 1, 50, 1_001_001)), "it begins another");
+        assert!(at_once(&kit, 3, timed_batch(3, 1, 50, 1_001_000)), "the timestamp is within segment.ms");
+        assert!(!at_once(&kit, 4, timed_batch(4, 1, 50, 1_001_001)), "the batch needs a new segment");
         assert_eq!(kit.log.state().last.map(|last| last.index.0), Some(3));
     }
 
@@ -501,7 +503,7 @@ mod tests {
             assert!(matches!(kit.log.reserve(2 * SEGMENT_BYTES), Err(LogError::Closed)));
             assert!(matches!(kit.log.reserve_command(2 * SEGMENT_BYTES), Err(LogError::Closed)));
             assert!(matches!(kit.log.roll(), Err(LogError::Closed)));
-            assert_eq!(kit.disk.ops(), ops, "its files are another's by now");
+            assert_eq!(kit.disk.ops(), ops, "a closed log must not touch its files");
         }
     }
 }

@@ -1,38 +1,37 @@
-//! Background jobs on a log's files that do not need its writer, such as removing them: one after the other, until the
-//! log ends.
+//! Runs background jobs on a log's files, such as deletions, without holding the writer lock. Jobs run one at a time until the log is closed.
 
 use std::sync::Arc;
 
 use crate::log::disk::{Disk, Lane};
 use crate::sync::{Mutex, order};
 
-/// See the module's documentation.
+/// Serializes a log's background jobs and cancels them when the log is closed.
 #[derive(Debug, Default)]
 pub(super) struct BackgroundJobs {
-    /// Held while a job runs.
+    /// Whether the log is closed. The lock is held while a job runs.
     has_ended: Mutex<bool, order::Background>,
 }
 
 impl BackgroundJobs {
-    /// Runs a job later, unless the log ends before: files of the same names may then be another replica's.
+    /// Schedules a job. The job is skipped if the log is closed first, because files with the same names may then belong to another replica.
     pub(super) fn later(self: &Arc<Self>, disk: &Arc<dyn Disk>, chore: impl FnOnce() + Send + 'static) {
         let background = Arc::clone(self);
         let job = move || background.now(chore).unwrap_or_default();
         disk.offload(Lane::Background, Box::new(job));
     }
 
-    /// Runs a job on this thread, unless the log has ended.
+    /// Runs a job on the current thread, unless the log is closed.
     pub(super) fn now<T>(&self, job: impl FnOnce() -> T) -> Option<T> {
         let has_ended = self.has_ended.lock();
         (!*has_ended).then(job)
     }
 
-    /// Ends the background jobs. Blocks until the present one is done.
+    /// Prevents further jobs from running. Blocks until the current job finishes.
     pub(in crate::log) fn end(&self) {
         *self.has_ended.lock() = true;
     }
 
-    /// As [`BackgroundJobs::end`], but returns `false` at once if a job is running. Does not block.
+    /// Like [`BackgroundJobs::end`], but returns `false` instead of blocking if a job is running.
     pub(super) fn end_at_once(&self) -> bool {
         self.has_ended.try_lock().map(|mut has_ended| *has_ended = true).is_some()
     }
@@ -61,7 +60,7 @@ mod tests {
         old.log.purge(LogId { term: Term(1), index: RaftIndex(2) }).expect("in the log");
         assert_eq!(old.log.delete_before(Offset(3)).segments, 3);
         old.log.close();
-        // The replica goes while its files still wait to be removed, and another one comes to the same place.
+        // Remove the replica while its file deletions are still queued, then create a new replica in the same directory.
         let is_gone = Arc::new(AtomicBool::new(false));
         let goes = Arc::clone(&is_gone);
         old.journal.remove_group(PARTITION, Box::new(move |gone| goes.store(gone.is_ok(), Ordering::Relaxed)));
@@ -75,7 +74,7 @@ mod tests {
         let new = Kit { disk: old.disk.clone(), journal: Arc::clone(&old.journal), log, recovered };
         new.append(1, batch(0, 1, 3000));
         let files = new.files("");
-        assert!(new.disk.run_all() > 0, "there was something to do");
+        assert!(new.disk.run_all() > 0, "jobs were queued");
         assert_eq!(new.files(""), files);
     }
 }

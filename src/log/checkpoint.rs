@@ -1,4 +1,4 @@
-//! What the journal stores of a log: checkpoints and flushed marks, and their encoding.
+//! Checkpoints and flushed marks, which the journal stores for each log, and their encoding.
 
 use bytes::{BufMut, Bytes};
 
@@ -10,43 +10,41 @@ use crate::ids::{LogId, Offset, RaftIndex, Term};
 /// A position in a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FilePosition {
-    /// The segment.
+    /// The name of the segment.
     pub segment: SegmentName,
-    /// Bytes from the file's beginning.
+    /// The byte position from the start of the file.
     pub position: u64,
 }
 
-/// A point between two entries of a log: the entries up to `id` lie before `place`.
+/// A boundary between two log entries. All entries up to and including `id` are stored before `place`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlushedPoint {
-    /// The last entry before the point.
+    /// The last entry before the boundary.
     pub id: LogId,
-    /// The base offset of the entry after the point.
+    /// The base offset of the entry after the boundary.
     pub next_offset: Offset,
-    /// Where the point is.
+    /// The file position of the boundary.
     pub place: FilePosition,
 }
 
-/// A partition's state at one entry, without its records. A restart reads the log from here on, and a
-/// follower whose log ends before the Raft cut is sent one.
+/// A partition's state as of one log entry, without the records. Recovery reads the log from this entry onward. A checkpoint is also sent as a snapshot to a follower that needs entries that have been purged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The last entry that the state includes.
     pub id: LogId,
-    /// The membership in force at that entry, as encoded by the Raft layer.
+    /// The Raft membership as of entry `id`, encoded by the Raft layer.
     pub membership: Bytes,
     /// The base offset of the next entry.
     pub next_offset: Offset,
-    /// The replicated log start at that entry.
+    /// The replicated log start offset as of entry `id`.
     pub log_start: Offset,
-    /// The epoch table at that entry.
+    /// The epoch table as of entry `id`.
     pub epochs: Vec<EpochStart>,
-    /// The machine's state at that entry, as encoded by the machine.
+    /// The serialized state machine as of entry `id`.
     pub machine: Bytes,
-    /// Where the next entry is in this replica's files. `None` if another replica sent the checkpoint: this log may end
-    /// before it.
+    /// The file position of the next entry on this replica. `None` if the checkpoint was received from another replica, in which case the local log may end before it.
     pub place: Option<FilePosition>,
-    /// Whether the entry ends its segment. Lagging followers are sent the last such checkpoint at or below log start.
+    /// Whether this is a roll checkpoint, taken at the last entry of a segment. Lagging followers are sent the last roll checkpoint at or below the log start offset.
     pub roll: bool,
 }
 
@@ -69,7 +67,7 @@ impl FilePosition {
 }
 
 impl FlushedPoint {
-    /// The first mark of a log that begins anew after a checkpoint, in files of this generation.
+    /// Returns the first flushed mark of a log that is reset to start after checkpoint `at`, using files of the given generation.
     pub(super) fn beginning(at: &Checkpoint, generation: u32) -> Self {
         let segment = SegmentName { first_index: at.id.index.next(), first_offset: at.next_offset, generation };
         Self { id: at.id, next_offset: at.next_offset, place: FilePosition { segment, position: 0 } }
@@ -87,7 +85,7 @@ impl FlushedPoint {
 }
 
 impl Checkpoint {
-    /// Appends the checkpoint's bytes to `out`, as the journal stores them.
+    /// Appends the checkpoint to `out` in the journal's encoding.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         encode_id(self.id, out);
         out.put_i64(self.next_offset.0);
@@ -127,7 +125,7 @@ impl Checkpoint {
         Ok(Self { id, membership, next_offset, log_start, epochs, machine, place, roll })
     }
 
-    /// About how many bytes it takes, on disk and in memory.
+    /// Returns the approximate size of the checkpoint, both on disk and in memory.
     pub(in crate::log) fn bytes(&self) -> u64 {
         let bytes = size_of::<Self>()
             + self.epochs.len() * size_of::<EpochStart>()
@@ -136,7 +134,7 @@ impl Checkpoint {
         u64::try_from(bytes).expect("a length")
     }
 
-    /// The checkpoint's bytes, for another replica.
+    /// Encodes the checkpoint for transfer to another replica.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(256 + self.membership.len() + self.machine.len());
@@ -144,8 +142,7 @@ impl Checkpoint {
         out
     }
 
-    /// Decodes another replica's [`Checkpoint::to_bytes`], without `place`, which is about its files. `None` if
-    /// malformed.
+    /// Decodes the output of [`Checkpoint::to_bytes`] from another replica. Clears `place`, which refers to the sender's files. Returns `None` if the input is malformed.
     #[must_use]
     pub fn from_bytes(bytes: Bytes) -> Option<Self> {
         let mut from = Reader::new(bytes);
@@ -153,7 +150,7 @@ impl Checkpoint {
         Some(Self { place: None, ..checkpoint })
     }
 
-    /// The checkpoint's point in this replica's files; `None` if another replica sent it.
+    /// Returns the checkpoint's position in this replica's files, or `None` if it was received from another replica.
     #[must_use]
     pub fn mark(&self) -> Option<FlushedPoint> {
         self.place.map(|place| FlushedPoint { id: self.id, next_offset: self.next_offset, place })

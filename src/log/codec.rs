@@ -1,12 +1,12 @@
-//! Reading and writing the fixed-width big-endian fields of the log's own formats (journal, checkpoints, index files).
+//! Reads and writes the fixed-width big-endian fields used in the journal, checkpoints and index files.
 //!
-//! Damaged input causes no panic, and no allocation larger than itself.
+//! Corrupt input never causes a panic or an allocation larger than the input.
 
 use bytes::{Buf, BufMut, Bytes};
 
-/// The bytes end before the value, or hold one that is not allowed.
+/// The input is truncated or contains an invalid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are not what this format writes")]
+#[error("malformed data")]
 pub struct Malformed;
 
 /// A cursor over bytes that were read from disk.
@@ -47,7 +47,7 @@ impl Reader {
         Ok(out)
     }
 
-    /// Reads a 32-bit length and that many bytes.
+    /// Reads a byte string with a 32-bit length prefix.
     pub(in crate::log) fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let len = usize::try_from(self.u32()?).map_err(|_| Malformed)?;
         if len > self.0.len() {
@@ -56,7 +56,7 @@ impl Reader {
         Ok(self.0.split_to(len))
     }
 
-    /// Reads a 32-bit count of items. An error if the remaining bytes cannot hold so many of `item_bytes` each.
+    /// Reads a 32-bit item count. Fails if the remaining input is too short for that many items of `item_bytes` bytes each.
     pub(super) fn count(&mut self, item_bytes: usize) -> Result<usize, Malformed> {
         let count = usize::try_from(self.u32()?).map_err(|_| Malformed)?;
         if count.checked_mul(item_bytes).is_none_or(|bytes| bytes > self.0.len()) {
@@ -70,7 +70,7 @@ impl Reader {
     }
 }
 
-/// Writes a 32-bit length and the bytes.
+/// Writes a byte string with a 32-bit length prefix.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_count(out, bytes.len());
     out.extend_from_slice(bytes);
@@ -78,5 +78,5 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Writes a 32-bit count.
 pub(super) fn put_count(out: &mut Vec<u8>, count: usize) {
-    out.put_u32(u32::try_from(count).expect("no count or length here reaches 4 Gi"));
+    out.put_u32(u32::try_from(count).expect("counts and lengths fit in u32"));
 }

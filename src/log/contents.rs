@@ -1,4 +1,4 @@
-//! What a log holds: its segments, with their sizes, times and damage.
+//! Queries about a log's segments: their sizes, timestamps and corrupt ranges.
 
 use std::io;
 use std::sync::Arc;
@@ -11,26 +11,26 @@ use super::segment::Segment;
 use crate::ids::{Offset, RaftIndex, Term, Timestamp};
 
 impl Log {
-    /// The first offset that is still stored on this replica. Clients see the replicated log start instead.
+    /// Returns the first offset that this replica still stores. Clients see the replicated log start offset instead.
     #[must_use]
     pub fn local_log_start_offset(&self) -> Offset {
         self.shared().first_offset()
     }
 
-    /// The size of all segments' data.
+    /// Returns the total size of the data in all segments.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         let shared = self.shared();
         bytes_of(&shared.cleaned.segments) + bytes_of(&shared.segments)
     }
 
-    /// Raft's segments, oldest first.
+    /// Returns the segments of the Raft log, oldest first. Cleaned segments are not included.
     #[must_use]
     pub fn segments(&self) -> Vec<SegmentInfo> {
         self.shared().segments.iter().map(info).collect()
     }
 
-    /// The segments that readers see, oldest first. Of the one in which the cleaned end lies, a part of the size counts.
+    /// Returns the segments that consumers read from, oldest first. For the segment that contains the cleaned end offset, only the estimated size above that offset is reported.
     #[must_use]
     pub fn readable_segments(&self) -> Vec<SegmentInfo> {
         let shared = self.shared();
@@ -42,20 +42,20 @@ impl Log {
         shared.readable_from(Offset(0)).map(info).map(seen).collect()
     }
 
-    /// Whether all records of a segment are older than `than`. Batches without a timestamp are as old as the file, as
-    /// in Kafka. May block: the index may have to be read or built.
+    /// Returns whether all records in a segment are older than `than`. As in Kafka, the file's modification time is used for batches without a timestamp. May block to load or rebuild the index.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn is_older(&self, segment: &SegmentInfo, than: Timestamp) -> Result<bool, LogError> {
         if segment.base_offset == segment.next_offset {
             return Ok(true);
         }
         if segment.size_bytes == 0 {
-            // The segment's data is missing: it counts as old as the next segment.
+            // The segment's data is missing, so use the age of the next segment.
             let next = self.segments().into_iter().find(|it| it.first_index == segment.next_index);
             return next.map_or(Ok(false), |next| self.is_older(&next, than));
         }
+
         let is_it = |it: &&Arc<Segment>| {
             it.name.first_index == segment.first_index && it.lock().end.offset == segment.next_offset
         };
@@ -63,7 +63,7 @@ impl Log {
         else {
             return Ok(false);
         };
-        // The first timestamp nearly always decides, and costs much less to read.
+        // The first timestamp is much cheaper to read and almost always settles the question.
         if self.first_timestamp_of(&found)? >= than {
             return Ok(false);
         }
@@ -71,7 +71,7 @@ impl Log {
         if newest >= than {
             return Ok(false);
         }
-        // If the file was not written to since `than`, all of it is older. Otherwise each batch needs a timestamp.
+        // If the file was last modified before `than`, all its records are older. Otherwise every batch must have a timestamp.
         let is_old = self.disk.modified(&found.path())?.is_some_and(|modified| modified < than);
         Ok(is_old || (newest != NO_TIMESTAMP && !found.has_untimed()?))
     }
@@ -84,42 +84,42 @@ impl Log {
         segment.max_timestamp(|| self.load_index(segment).map(drop))
     }
 
-    /// All known damage of Raft's segments.
+    /// Returns all known corrupt ranges in the segments of the Raft log.
     #[must_use]
     pub fn damage(&self) -> Vec<Damage> {
         damage_of(&self.shared().segments)
     }
 
-    /// All known damage of cleaned segments.
+    /// Returns all known corrupt ranges in the cleaned segments.
     #[must_use]
     pub fn cleaned_damage(&self) -> Vec<Damage> {
         damage_of(&self.shared().cleaned.segments)
     }
 
-    /// How far the log is cleaned.
+    /// Returns the log's compaction progress.
     #[must_use]
     pub fn cleaned(&self) -> CleanedState {
         self.shared().cleaned.state
     }
 
-    /// The size of the cleaned segments.
+    /// Returns the total size of the cleaned segments.
     #[must_use]
     pub fn cleaned_bytes(&self) -> u64 {
         bytes_of(&self.shared().cleaned.segments)
     }
 
-    /// Where the active segment begins, if there is one.
+    /// Returns the first index and base offset of the active segment, if there is one.
     #[must_use]
     pub fn active_start(&self) -> Option<(RaftIndex, Offset)> {
         self.active().map(|active| (active.name.first_index, active.name.first_offset))
     }
 
-    /// The term that a segment's entry must have, if it is known.
+    /// Returns the expected term of the entry at `index` in `segment`, if known.
     pub(super) fn term_in(&self, segment: &Segment, index: RaftIndex) -> Option<Term> {
         segment.cleaned.as_ref().map_or_else(|| self.shared().epochs.term_at(index), |file| file.term_at(index))
     }
 
-    /// Reads, and does so again if it fails while cleaned segments are swapped: a file may have gone meanwhile.
+    /// Runs `read`, and retries if it fails while cleaned segments are being swapped, because the swap may have removed a file.
     pub(super) fn despite_swaps<T, E>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
         loop {
             let swaps = self.cleaned().swaps;

@@ -1,7 +1,6 @@
-//! One log through several lives: each does random work, and mostly ends with a crash at a random operation. Recoveries
-//! crash, too. After each restart the log is compared with a model of what it was asked and has answered.
+//! A randomized crash test that takes one log through several process runs. Each run performs random operations, and most end with a crash at a random disk operation. Crashes are also injected during recovery. After each restart, the log is compared with a model of the submitted and acknowledged operations.
 //!
-//! `OTTLA_CRASH_SEEDS` sets how many seeds are tried, `OTTLA_CRASH_SEED` selects one.
+//! `OTTLA_CRASH_SEEDS` sets the number of seeds to try, and `OTTLA_CRASH_SEED` selects a single seed.
 
 mod files;
 mod model;
@@ -48,14 +47,14 @@ impl Rng {
     }
 }
 
-/// How a life ends.
+/// The way in which a process run ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// The power is cut during this operation, counted from where the life's work begins.
+    /// Power fails during the given disk operation, counted from the start of the run's workload.
     Cut(u64),
-    /// The process is killed before this operation.
+    /// The process is killed before the given disk operation.
     Kill(u64),
-    /// The process stops cleanly after its work.
+    /// The process shuts down cleanly after its workload.
     Stop,
 }
 
@@ -113,7 +112,7 @@ impl Run {
         for life in 0..LIVES {
             let Some((journal, log)) = self.open(&mut disk)? else { continue };
             let end = End::draw(&mut self.rng);
-            self.say(|| format!("life {life} at {:?} ends with {end:?}", log.state()));
+            self.say(|| format!("run {life} at {:?} ends with {end:?}", log.state()));
             end.arm(&disk);
             let mut life =
                 Life { disk: &disk, journal, log, model: &mut self.model, rng: &mut self.rng, trace: self.trace };
@@ -124,7 +123,7 @@ impl Run {
         self.open(&mut disk).map(drop)
     }
 
-    /// Opens the log and compares it with the model. If the recovery crashes, tries again.
+    /// Opens the log and compares it with the model. Retries if an injected crash interrupts the recovery.
     fn open(&mut self, disk: &mut MemDisk) -> Result<Option<(Arc<Journal>, Log)>, String> {
         for attempt in 0..4 {
             let end = match self.rng.below(10) {
@@ -135,7 +134,7 @@ impl Run {
             end.arm(disk);
             match self.recover(disk) {
                 Ok(opened) => {
-                    // The planned crash did not strike.
+                    // Recovery finished before the scheduled crash, so disarm it.
                     End::Cut(u64::MAX / 2).arm(disk);
                     End::Kill(u64::MAX / 2).arm(disk);
                     return Ok(Some(opened));

@@ -1,12 +1,10 @@
-//! The format of a log's entries. A segment file is a sequence of them.
+//! The on-disk format of log entries. A segment file is a sequence of entries.
 //!
-//! An entry is a Kafka v2 record batch exactly as a client fetches it, or one of Raft's own: the same 61-byte header
-//! with magic 0x7F, no records, last offset delta -1, base offset = next offset, the kind in `attributes`, the body
-//! after the header and the same CRC. Only placeholders for lost entries, which a repair writes, take up offsets, so
-//! that the entries after them keep theirs. The partition leader epoch holds the Raft term. An entry's Raft index is
-//! not in its bytes: it is counted.
+//! An entry is either a Kafka v2 record batch, exactly as a client fetches it, or a Raft-internal entry. An internal entry uses the same 61-byte header and the same CRC as a batch. It has magic 0x7F, no records, a last offset delta of -1, the log's next offset as its base offset, its kind in `attributes`, and its body after the header.
 //!
-//! Base offset, length, epoch and magic lie outside the CRC, so they are checked against the entry before.
+//! The only internal entries that consume offsets are the placeholders that a repair writes for lost entries, so that later entries keep their offsets. The partition leader epoch field holds the Raft term. The Raft index is not stored in the entry; it is derived by counting entries.
+//!
+//! The CRC does not cover the base offset, length, epoch and magic, so these fields are validated against the previous entry.
 
 use std::io::IoSlice;
 
@@ -16,29 +14,29 @@ use super::name::SegmentName;
 use crate::ids::{LogId, Offset, RaftIndex, Term};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, MAGIC, crc_matches, crc32c};
 
-/// The magic of Raft's own entries. Produce refuses it, Fetch skips them.
+/// The magic byte of Raft-internal entries. Produce rejects batches with this magic, and Fetch skips such entries.
 pub const RAFT_MAGIC: i8 = 0x7f;
 
-/// The part of a batch's header that the log writes anew: base offset, length, leader epoch.
+/// The length of the batch header prefix that the log rewrites on append: base offset, length and leader epoch.
 pub(super) const STAMP_BYTES: usize = 16;
 /// The first byte that the CRC covers.
 const CRC_FROM: usize = 21;
 
-/// The kind of one of Raft's own entries.
+/// The kind of a Raft-internal entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaftEntryKind {
-    /// The entry that a new leader begins its term with.
+    /// The empty entry that a new leader appends at the start of its term.
     Blank = 0,
-    /// A membership (encoded by the Raft layer).
+    /// A membership configuration, encoded by the Raft layer.
     Membership = 1,
-    /// A command to the machine (encoded by the machine).
+    /// A state machine command, encoded by the state machine.
     Command = 2,
-    /// A placeholder for an entry that could not be read any more. Only a repair writes it.
+    /// A placeholder for an entry that became unreadable. Only a repair writes it.
     Lost = 3,
 }
 
 impl RaftEntryKind {
-    /// The kind that a header's `attributes` stand for.
+    /// Returns the kind encoded in a header's `attributes` field, or `None` if the kind is unknown.
     #[must_use]
     pub const fn from_attributes(attributes: i16) -> Option<Self> {
         match attributes {
@@ -51,22 +49,22 @@ impl RaftEntryKind {
     }
 }
 
-/// What an entry holds.
+/// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// One whole v2 batch. The base offset and leader epoch in it are overwritten when it is stored.
+    /// One complete v2 record batch. The log overwrites its base offset and leader epoch when storing it.
     Records(Bytes),
-    /// One of Raft's own entries.
+    /// A Raft-internal entry.
     Raft {
-        /// Its kind.
+        /// The kind of the entry.
         kind: RaftEntryKind,
-        /// Its content, without the header.
+        /// The payload, without the header.
         body: Bytes,
     },
 }
 
 impl Body {
-    /// The batch, or the body of one of Raft's own entries.
+    /// Returns a mutable reference to the record batch, or to the payload of a Raft-internal entry.
     pub fn bytes_mut(&mut self) -> &mut Bytes {
         match self {
             Self::Records(bytes) | Self::Raft { body: bytes, .. } => bytes,
@@ -77,62 +75,62 @@ impl Body {
 /// An entry to be appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewEntry {
-    /// Its identity.
+    /// The term and index of the entry.
     pub id: LogId,
-    /// Its content.
+    /// The payload of the entry.
     pub body: Body,
 }
 
-/// A whole entry as it is stored, for replication.
+/// A complete entry as stored in the log, read for replication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredEntry {
-    /// Its identity.
+    /// The term and index of the entry.
     pub id: LogId,
-    /// Its base offset.
+    /// The base offset of the entry.
     pub base_offset: Offset,
-    /// Its content, with the base offset and leader epoch that it is stored with.
+    /// The payload, including the base offset and leader epoch that the log assigned.
     pub body: Body,
 }
 
-/// An entry without its records: all that applying it needs.
+/// An entry without its records. This is all that the state machine needs to apply the entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntrySummary {
-    /// Its identity.
+    /// The term and index of the entry.
     pub id: LogId,
-    /// Its header.
+    /// The batch header of the entry.
     pub header: BatchHeader,
-    /// Its size in the log.
+    /// The size of the entry on disk, in bytes.
     pub size_bytes: u32,
-    /// Its kind and body, if it is one of Raft's own.
+    /// The kind and payload, if this is a Raft-internal entry.
     pub raft_body: Option<(RaftEntryKind, Bytes)>,
-    /// Whether it is the first of its segment: the state before it is worth a roll checkpoint.
+    /// Whether the entry is the first in its segment. If so, the state before it should be saved as a roll checkpoint.
     pub starts_segment: bool,
 }
 
-/// What is wrong with the bytes of an entry.
+/// The reason why a stored entry failed validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// There is no header: the bytes end, or hold something else.
+    /// There is no valid header: the data ends here or is not an entry.
     #[error("no entry header")]
     Header,
-    /// The entry's length goes past the data's end.
+    /// The entry extends past the end of the data.
     #[error("the entry's length goes past the end")]
     Length,
-    /// The entry does not begin where the one before ended.
+    /// The entry's base offset is not the offset at which the previous entry ended.
     #[error("base offset {found} instead of {expected}")]
     BaseOffset {
-        /// Where the entry before ended.
+        /// The offset at which the previous entry ended.
         expected: Offset,
-        /// What the entry says.
+        /// The base offset in the entry's header.
         found: Offset,
     },
-    /// The entry's term is not the one that the log has at this index.
-    #[error("leader epoch {0} does not fit")]
+    /// The entry's term differs from the term that the log has recorded for this index.
+    #[error("unexpected leader epoch {0}")]
     Epoch(i32),
     /// The CRC does not match.
     #[error("CRC mismatch")]
     Crc,
-    /// The entry is intact, but of a kind that only a newer version knows.
+    /// The entry is intact, but its kind is known only to a newer version of Ottla.
     #[error("an entry of kind {0}: a newer version of Ottla wrote it")]
     Newer(i16),
     /// The file ends where this entry should be, or continues with a later one.
@@ -140,7 +138,7 @@ pub enum Fault {
     Missing,
 }
 
-/// A point between two entries of a segment: where the next one begins.
+/// A boundary between two entries of a segment: the file position, Raft index and offset at which the next entry starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Point {
     pub(super) pos: u64,
@@ -153,7 +151,7 @@ impl Point {
         Self { pos: 0, index: name.first_index, offset: name.first_offset }
     }
 
-    /// The point after the entry with this header; an error if such an entry cannot begin here, or ends past `limit`.
+    /// Returns the boundary after the entry with this header. Fails if the header is not valid at this boundary, or if the entry ends past `limit`.
     pub(super) fn step(&self, header: &BatchHeader, limit: u64) -> Result<Self, Fault> {
         let well_formed = match header.magic {
             MAGIC => header.last_offset_delta >= 0,
@@ -167,12 +165,14 @@ impl Point {
         if !well_formed {
             return Err(Fault::Header);
         }
+
         if header.base_offset != self.offset.0 {
             return Err(Fault::BaseOffset { expected: self.offset, found: Offset(header.base_offset) });
         }
         if header.leader_epoch < 0 {
             return Err(Fault::Epoch(header.leader_epoch));
         }
+
         let pos = self.pos + size_of(header);
         if pos > limit {
             return Err(Fault::Length);
@@ -182,13 +182,12 @@ impl Point {
     }
 }
 
-/// Whether a header may be of a kind that only a newer version knows, which the CRC confirms. New kinds keep this
-/// format.
+/// Returns whether the header may belong to an entry kind from a newer version. The caller confirms this with the CRC, because new kinds keep the same entry format.
 pub(super) const fn may_be_newer(header: &BatchHeader) -> bool {
     header.magic == RAFT_MAGIC && RaftEntryKind::from_attributes(header.attributes).is_none()
 }
 
-/// An entry ready to be written: a small stamped prefix, and the caller's bytes after it.
+/// An entry that is ready to be written: a small header prefix with the assigned offset and epoch, followed by the caller's bytes.
 pub(super) struct StampedEntry {
     pub(super) id: LogId,
     pub(in crate::log) header: BatchHeader,
@@ -199,7 +198,7 @@ pub(super) struct StampedEntry {
 }
 
 impl StampedEntry {
-    /// Stamps an entry; `None` if it is not one whole v2 batch, or is too large.
+    /// Assigns the base offset and leader epoch to an entry. Returns `None` if the entry is not exactly one complete v2 batch, or is too large.
     pub(super) fn new(entry: &NewEntry, base_offset: Offset) -> Option<Self> {
         match &entry.body {
             Body::Records(batch) => {
@@ -237,7 +236,7 @@ impl StampedEntry {
         size_of(&self.header)
     }
 
-    /// The batch without its stamped prefix; `None` for one of Raft's own entries.
+    /// Returns the batch without its rewritten header prefix, or `None` for a Raft-internal entry.
     pub(super) fn batch(&self) -> Option<Bytes> {
         self.raft_body.is_none().then(|| self.rest.clone())
     }
@@ -250,23 +249,24 @@ impl StampedEntry {
 /// The smallest size of an entry.
 pub(super) const MIN_ENTRY_BYTES: u64 = HEADER_BYTES as u64;
 
-/// A placeholder for lost entries: a header, and zeros.
+/// A placeholder for a lost entry: a header followed by zeros.
 pub(super) struct LostEntry {
     pub(in crate::log) header: [u8; HEADER_BYTES],
     pub(super) body_bytes: u64,
 }
 
 impl LostEntry {
-    /// A placeholder for `offsets` offsets from `base_offset` on.
+    /// Creates a placeholder that covers `offsets` offsets, starting at `base_offset`.
     ///
     /// # Panics
-    /// If one entry cannot be that long, or have so many offsets.
+    /// If `body_bytes` or `offsets` is too large for a single entry.
     pub(super) fn new(id: LogId, base_offset: Offset, offsets: i64, body_bytes: u64) -> Self {
         static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
-        let body = usize::try_from(body_bytes).expect("the caller splits what is longer");
+        let body = usize::try_from(body_bytes).expect("the caller splits oversized bodies");
         let mut header =
-            own_header(id, base_offset, RaftEntryKind::Lost, body).expect("the caller splits what is longer");
-        header.last_offset_delta = i32::try_from(offsets - 1).expect("the caller splits what is more");
+            own_header(id, base_offset, RaftEntryKind::Lost, body).expect("the caller splits oversized bodies");
+        header.last_offset_delta = i32::try_from(offsets - 1).expect("the caller splits oversized offset ranges");
+
         let encoded = header.encode();
         let mut parts = vec![&encoded[CRC_FROM..]];
         parts.extend(std::iter::repeat_n(&ZEROS[..], body / ZEROS.len()));
@@ -282,7 +282,7 @@ fn raft_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body: &[u8])
     Some(header)
 }
 
-/// The header of one of Raft's own entries, without its CRC.
+/// Builds the header of a Raft-internal entry, leaving the CRC unset.
 fn own_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body_bytes: usize) -> Option<BatchHeader> {
     Some(BatchHeader {
         base_offset: base_offset.0,
@@ -301,27 +301,27 @@ fn own_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body_bytes: u
     })
 }
 
-/// The kind of one of Raft's own entries; `None` for a batch.
+/// Returns the kind of a Raft-internal entry, or `None` for a record batch.
 pub(super) fn kind_of(header: &BatchHeader) -> Option<RaftEntryKind> {
     RaftEntryKind::from_attributes(header.attributes).filter(|_| header.magic == RAFT_MAGIC)
 }
 
-/// An entry's size in the log.
+/// Returns the size of an entry on disk, in bytes.
 pub(super) fn size_of(header: &BatchHeader) -> u64 {
-    u64::try_from(header.size_bytes()).expect("a size in memory")
+    u64::try_from(header.size_bytes()).expect("a usize fits in u64")
 }
 
-/// The term in a header that has passed [`Point::step`].
+/// Returns the term of a header that [`Point::step`] has validated.
 pub(super) fn term_of(header: &BatchHeader) -> Term {
-    Term(u64::try_from(header.leader_epoch).expect("checked not to be negative"))
+    Term(u64::try_from(header.leader_epoch).expect("a validated leader epoch is not negative"))
 }
 
-/// Whether an entry's bytes, header included, match its CRC.
+/// Returns whether an entry's bytes, including the header, match its CRC.
 pub(super) fn is_intact(entry: &[u8]) -> bool {
     crc_matches(entry)
 }
 
-/// The content of an entry.
+/// Extracts the payload from the bytes of an entry.
 pub(super) fn body_of(header: &BatchHeader, entry: Bytes) -> Body {
     match kind_of(header) {
         Some(kind) => Body::Raft { kind, body: entry.slice(HEADER_BYTES..) },

@@ -1,6 +1,6 @@
-//! The last entries of a log, in memory, so that applying them and reading at the log's end need no file access.
+//! An in-memory cache of a log's most recent entries, so that applying entries and tail reads need no file access.
 //!
-//! They are contiguous and end with the log's last entry. There are many only while some wait to be applied.
+//! The cached entries are contiguous and end with the log's last entry. The cache is large only while entries are waiting to be applied.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -13,11 +13,11 @@ use crate::log::entry::{Body, EntrySummary, Point, RaftEntryKind, STAMP_BYTES, S
 use crate::log::segment::Segment;
 use crate::protocol::batch::BatchHeader;
 
-/// How many entries stay after they are applied, for readers at the log's end.
+/// The number of entries that stay cached after being applied, for readers at the tail of the log.
 const KEEP: usize = 16;
-/// The most entries that are kept, applied or not.
+/// The maximum number of cached entries, applied or not.
 const KEEP_MAX: usize = 1024;
-/// How many bytes of batches are kept until they are applied, for followers.
+/// The maximum total size of unapplied batches that are cached for replication to followers.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug)]
@@ -25,9 +25,9 @@ pub(super) struct RecentEntry {
     id: LogId,
     header: BatchHeader,
     raft_body: Option<(RaftEntryKind, Bytes)>,
-    /// The batch without its stamped prefix, if it is kept.
+    /// The batch without its rewritten header prefix, if it is cached.
     batch: Option<Bytes>,
-    /// The whole batch, once it was read: all followers get the same copy.
+    /// The complete batch, assembled on first read so that all followers share one copy.
     stamped: Option<Bytes>,
     at: Point,
     next: Point,
@@ -36,7 +36,7 @@ pub(super) struct RecentEntry {
 #[derive(Debug, Default)]
 pub(in crate::log) struct EntryCache {
     entries: VecDeque<(Arc<Segment>, RecentEntry)>,
-    /// Whether entries are read whole, as on a leader with followers.
+    /// Whether to cache batch contents. Set once complete entries are read, as they are on a leader with followers.
     keeps_batches: bool,
     batch_bytes: usize,
 }
@@ -63,9 +63,9 @@ impl EntryCache {
         self.batch_bytes -= batch.map_or(0, |batch| batch.len());
     }
 
-    /// Forgets the entries at and above `index`.
+    /// Evicts the entries at and after `index`.
     pub(in crate::log) fn cut(&mut self, index: RaftIndex) {
-        // Only a follower truncates, and it has no followers.
+        // Only followers truncate their logs, and a follower does not need batches for replication.
         self.keeps_batches = false;
         while self.entries.back().is_some_and(|(_, entry)| entry.id.index >= index) {
             self.let_batch_go(self.entries.len() - 1);
@@ -73,7 +73,7 @@ impl EntryCache {
         }
     }
 
-    /// Forgets the entries below `index`, whose segments are deleted: a file that is mapped keeps its space.
+    /// Evicts the entries before `index`, whose segments were deleted. Otherwise the cache would keep those files mapped and their disk space in use.
     pub(super) fn forget_before(&mut self, index: RaftIndex) {
         while self.entries.front().is_some_and(|(_, entry)| entry.id.index < index) {
             self.let_batch_go(0);
@@ -81,19 +81,19 @@ impl EntryCache {
         }
     }
 
-    /// Forgets all.
+    /// Evicts all entries.
     pub(in crate::log) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Forgets all batches, and all entries but the last, at which a checkpoint may be captured.
+    /// Evicts all batch contents, and all entries except the last, which a checkpoint may still need.
     pub(super) fn shrink(&mut self) {
         (0..self.entries.len()).for_each(|at| self.let_batch_go(at));
         self.entries.drain(..self.entries.len().saturating_sub(1));
         self.entries.shrink_to_fit();
     }
 
-    /// Forgets all but a few entries below `applied`, and their batches.
+    /// Evicts the batch contents of entries before `applied`, and all but a few of those entries.
     pub(super) fn applied(&mut self, applied: RaftIndex) {
         if self.batch_bytes > 0 {
             let below = self.entries.partition_point(|(_, entry)| entry.id.index < applied);
@@ -107,15 +107,14 @@ impl EntryCache {
         }
     }
 
-    /// The summaries of up to `max` entries from `first` on; `None` if that one is not kept any more.
+    /// Returns the summaries of up to `max` entries starting at `first`, or `None` if `first` is no longer cached.
     pub(super) fn summaries(&self, first: RaftIndex, max: usize) -> Option<Vec<EntrySummary>> {
         let skip = usize::try_from(first.0.checked_sub(self.entries.front()?.1.id.index.0)?).ok()?;
         let found = self.entries.iter().skip(skip).take(max).map(|(_, entry)| entry.summary());
         Some(found.collect())
     }
 
-    /// Returns whole entries from the start of `range`: at least one, then as many as fit into `max_bytes`; `None` if
-    /// one is not kept. Batches are kept from then on.
+    /// Returns complete entries from the start of `range`: at least one, and more while they fit in `max_bytes`. Returns `None` if any of them is not cached. Also enables caching of batch contents for later appends.
     pub(super) fn stored(&mut self, range: &Range<RaftIndex>, max_bytes: u64) -> Option<Vec<StoredEntry>> {
         self.keeps_batches = true;
         let skip = usize::try_from(range.start.0.checked_sub(self.entries.front()?.1.id.index.0)?).ok()?;
@@ -132,15 +131,15 @@ impl EntryCache {
         (!found.is_empty()).then_some(found)
     }
 
-    /// Where the entry that holds `offset` is: its segment, its beginning and its end.
+    /// Returns the segment, start and end of the cached entry that contains `offset`.
     pub(super) fn find_offset(&self, offset: Offset) -> Option<(&Arc<Segment>, Point, Point)> {
-        // The first entry that ends above the offset, and so none of Raft's own: these take no offsets.
+        // Find the first entry that ends after the offset. This skips Raft-internal entries, which consume no offsets.
         let at = self.entries.partition_point(|(_, entry)| entry.next.offset <= offset);
         let (segment, entry) = self.entries.get(at)?;
         (entry.at.offset <= offset).then_some((segment, entry.at, entry.next))
     }
 
-    /// The entry with this index: its id, its segment, and the point after it.
+    /// Returns the id, segment and end position of the cached entry at `index`.
     pub(super) fn behind(&self, index: RaftIndex) -> Option<(LogId, &Arc<Segment>, Point)> {
         let at = usize::try_from(index.0.checked_sub(self.entries.front()?.1.id.index.0)?).ok()?;
         self.entries.get(at).map(|(segment, entry)| (entry.id, segment, entry.next))

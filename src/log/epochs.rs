@@ -1,29 +1,28 @@
-//! The epoch table of one log: where each term begins.
+//! A log's epoch table, which records where each term starts (Kafka's leader epoch cache).
 //!
-//! A term is added with its first entry (a new leader's blank one) and removed when that entry is truncated. Terms and
-//! indexes strictly rise; first offsets do not fall. `OffsetForLeaderEpoch` is answered from here (KIP-101).
+//! A term is added with its first entry (the new leader's blank entry) and removed when that entry is truncated. Terms and indexes are strictly increasing, and start offsets never decrease. `OffsetForLeaderEpoch` requests are served from this table (KIP-101).
 
 use std::ops::RangeInclusive;
 
 use crate::ids::{LogId, Offset, RaftIndex, Term};
 
-/// Where a term begins.
+/// The start of a term in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
     /// The term, which is also the Kafka leader epoch.
     pub term: Term,
-    /// The index of its first entry.
+    /// The index of the term's first entry.
     pub index: RaftIndex,
-    /// That entry's base offset.
+    /// The base offset of the term's first entry.
     pub offset: Offset,
 }
 
-/// Where each term of a log begins, oldest first.
+/// The start of each term in a log, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EpochTable(Vec<EpochStart>);
 
 impl EpochTable {
-    /// Makes a table of the starts in a checkpoint; `None` if they do not rise.
+    /// Creates a table from the term starts stored in a checkpoint. Returns `None` if they are not in increasing order.
     #[must_use]
     pub fn new(starts: Vec<EpochStart>) -> Option<Self> {
         let rises = |pair: &[EpochStart]| {
@@ -32,28 +31,28 @@ impl EpochTable {
         starts.windows(2).all(rises).then_some(Self(starts))
     }
 
-    /// Where each term begins, oldest first.
+    /// Returns the start of each term, oldest first.
     #[must_use]
     pub fn starts(&self) -> &[EpochStart] {
         &self.0
     }
 
-    /// Adds the term of an entry at the log's end, if the term is new.
+    /// Records the term of a newly appended entry, if the term is new.
     ///
     /// # Panics
-    /// If the term is lower than the last one. The caller has checked that.
+    /// If the term is lower than the last term. The caller must check this first.
     pub fn observe(&mut self, id: LogId, base_offset: Offset) {
         match self.0.last() {
             Some(last) if last.term == id.term => {}
             Some(last) => {
-                assert!(last.term < id.term && last.index < id.index, "terms and indexes of a log rise");
+                assert!(last.term < id.term && last.index < id.index, "the terms and indexes of a log must increase");
                 self.0.push(EpochStart { term: id.term, index: id.index, offset: base_offset });
             }
             None => self.0.push(EpochStart { term: id.term, index: id.index, offset: base_offset }),
         }
     }
 
-    /// Corrects the table when a damaged entry can be read again. Entries come in their order.
+    /// Corrects the table with the actual term of a repaired entry. Must be called in log order.
     pub(super) fn correct(&mut self, id: LogId, base_offset: Offset) {
         if let Some(known) = self.0.iter_mut().find(|start| start.term == id.term) {
             if known.index < id.index {
@@ -64,8 +63,9 @@ impl EpochTable {
                 return;
             }
         }
+
         let mut starts = self.0.clone();
-        // Drops guesses from other damaged entries that contradict this one.
+        // Drop term starts that were guessed for other corrupt entries and contradict this entry.
         starts.retain(|start| {
             let is_other = start.term != id.term && start.index != id.index;
             is_other && (start.term < id.term) == (start.index < id.index)
@@ -77,31 +77,31 @@ impl EpochTable {
         }
     }
 
-    /// Forgets the terms that begin at or above `index`.
+    /// Removes the terms that start at or after `index`.
     pub fn truncate_from(&mut self, index: RaftIndex) {
         self.0.retain(|start| start.index < index);
     }
 
-    /// Forgets the terms that end before the entry at `index`. Not by offset, which terms without records share.
+    /// Removes the terms that end before the entry at `index`. This works by index, because a term without records shares its start offset with the next term.
     pub fn forget_before(&mut self, index: RaftIndex) {
         let keep = self.0.partition_point(|start| start.index <= index).saturating_sub(1);
         self.0.drain(..keep);
     }
 
-    /// The table as it stood when `index` was the last entry.
+    /// Returns the table as it was when `index` was the last entry.
     #[must_use]
     pub fn upto(&self, index: RaftIndex) -> Vec<EpochStart> {
         self.0.iter().copied().take_while(|start| start.index <= index).collect()
     }
 
-    /// The term of the entry at `index`, if the table reaches back to it.
+    /// Returns the term of the entry at `index`, or `None` if the table starts later.
     #[must_use]
     pub fn term_at(&self, index: RaftIndex) -> Option<Term> {
         let after = self.0.partition_point(|start| start.index <= index);
         after.checked_sub(1).map(|at| self.0[at].term)
     }
 
-    /// The last entry of each term within a range, oldest first; `None` if the table does not reach back to its start.
+    /// Returns the id of the last entry of each term within `range`, oldest first. Returns `None` if the table starts after the start of the range.
     #[must_use]
     pub fn last_ids(&self, range: RangeInclusive<RaftIndex>) -> Option<Vec<LogId>> {
         let (first, last) = range.into_inner();
@@ -112,20 +112,19 @@ impl EpochTable {
         Some(ids.take(begun).filter(|id| id.index >= first).collect())
     }
 
-    /// The term of the batch that holds `offset`, if the table reaches back to it.
+    /// Returns the term of the batch that contains `offset`, or `None` if the table starts later.
     #[must_use]
     pub fn term_at_offset(&self, offset: Offset) -> Option<Term> {
         let after = self.0.partition_point(|start| start.offset <= offset);
         after.checked_sub(1).map(|at| self.0[at].term)
     }
 
-    /// The first entry of the term that holds `offset`; 0 if the table does not reach back to it.
+    /// Returns the first index of the term that contains `offset`, or 0 if the table starts later.
     pub(super) fn start_of(&self, offset: Offset) -> RaftIndex {
         self.0.iter().rev().find(|start| start.offset <= offset).map_or(RaftIndex(0), |start| start.index)
     }
 
-    /// For a consumer that last saw `term`: the largest known term at or below it, and where its offsets end. If all
-    /// known terms are higher, `term` itself and the first known offset. `None` if `term` is higher than all.
+    /// Returns the largest known term that is at most `term`, and that term's end offset. If all known terms are higher, returns `term` itself and the first known offset. Returns `None` if `term` is higher than all known terms.
     #[must_use]
     pub fn end_offset_for(&self, term: Term, next_offset: Offset) -> Option<(Term, Offset)> {
         let last = self.0.last()?;
@@ -159,12 +158,12 @@ mod tests {
     fn an_epoch_ends_where_the_next_one_begins() {
         let end = |term| table().end_offset_for(Term(term), Offset(44)).map(|(term, offset)| (term.0, offset.0));
         assert_eq!(end(1), Some((1, 10)));
-        assert_eq!(end(2), Some((1, 10)), "a term that never led here: the one before it counts");
+        assert_eq!(end(2), Some((1, 10)), "a term without entries resolves to the previous term");
         assert_eq!(end(3), Some((3, 10)), "a term without records is empty");
         assert_eq!(end(6), Some((4, 30)));
         assert_eq!(end(7), Some((7, 44)));
         assert_eq!(end(8), None);
-        assert_eq!(end(0), Some((0, 0)), "older than all that is known: everything after may have changed");
+        assert_eq!(end(0), Some((0, 0)), "a term older than all known terms ends at the first known offset");
         assert_eq!(EpochTable::default().end_offset_for(Term(1), Offset(0)), None);
     }
 
@@ -185,12 +184,12 @@ mod tests {
 
     #[test]
     fn what_an_entry_turns_out_to_be_takes_the_place_of_what_was_guessed() {
-        // Term 3 was taken to begin at index 10, but begins one entry later.
+        // Term 3 was guessed to start at index 10, but actually starts one entry later.
         let mut table = EpochTable::new(vec![start(1, 0, 0), start(3, 10, 50)]).unwrap();
         table.correct(LogId { term: Term(2), index: RaftIndex(10) }, Offset(50));
         table.correct(LogId { term: Term(3), index: RaftIndex(11) }, Offset(51));
         assert_eq!(table.starts(), [start(1, 0, 0), start(2, 10, 50), start(3, 11, 51)]);
-        // Term 2 begins before the first of its entries that could be read.
+        // Term 2 starts before its first readable entry.
         table.correct(LogId { term: Term(2), index: RaftIndex(8) }, Offset(40));
         assert_eq!(table.starts(), [start(1, 0, 0), start(2, 8, 40), start(3, 11, 51)]);
         table.correct(LogId { term: Term(2), index: RaftIndex(9) }, Offset(45));

@@ -1,4 +1,4 @@
-//! What can go wrong with a log.
+//! Error types for log operations.
 
 use std::io;
 use std::ops::Range;
@@ -7,101 +7,100 @@ use super::entry::Fault;
 use super::name::SegmentName;
 use crate::ids::{LogId, Offset, RaftIndex, Term};
 
-/// A part of a log that was durable once and cannot be read. It is never cut; what lies around it stays readable.
+/// A corrupt range: a part of a log that was once durable and can no longer be read. The range is never truncated, and the data around it stays readable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{path}: {fault} at byte {}; bytes {}..{}, raft indexes {}..{}, offsets {}..{} cannot be read",
     position.start, position.start, position.end, indexes.start, indexes.end, offsets.start, offsets.end
 )]
 pub struct Damage {
-    /// The segment.
+    /// The segment that contains the corrupt range.
     pub segment: SegmentName,
-    /// Its file, relative to the data directory.
+    /// The path of the segment file, relative to the data directory.
     pub path: String,
-    /// The bytes.
+    /// The affected byte range in the segment file.
     pub position: Range<u64>,
-    /// The entries.
+    /// The Raft indexes of the affected entries.
     pub indexes: Range<RaftIndex>,
-    /// The offsets.
+    /// The offsets of the affected records.
     pub offsets: Range<Offset>,
-    /// What is wrong at the first of the bytes.
+    /// The validation failure at the start of the range.
     pub fault: Fault,
 }
 
-/// Why an operation on a log has failed.
+/// An error from a log operation.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// There is no space left. Nothing was changed.
     #[error("the disk is full")]
     Full,
-    /// A write or a sync failed earlier: nothing is written or acknowledged any more, and the process must stop.
+    /// An earlier write or sync failed. The log no longer writes or acknowledges anything, and the process must stop.
     #[error("the log stopped after a failed write or sync")]
     Failed,
-    /// The log's replica is closed, and the write came too late.
-    #[error("the log is not in use any more")]
+    /// The write arrived after the log's replica was closed.
+    #[error("the log is closed")]
     Closed,
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Io(io::Error),
-    /// A sync failed. A later one may succeed although the bytes of this one are lost, so the process must stop.
+    /// A sync failed. The process must stop, because a later sync could succeed even though the unsynced bytes are lost.
     #[error("sync: {0}")]
     Sync(io::Error),
-    /// An entry does not have the next index. A bug of the caller; nothing was written.
-    #[error("entry {found} does not follow, the next index is {expected}")]
+    /// An appended entry does not have the next index. This is a bug in the caller. Nothing was written.
+    #[error("cannot append entry {found}: the next index is {expected}")]
     Gap {
-        /// The next index.
+        /// The next index of the log.
         expected: RaftIndex,
-        /// The entry.
+        /// The id of the rejected entry.
         found: LogId,
     },
-    /// An entry has a lower term than the one before it. A bug of the caller; nothing was written.
-    #[error("entry {found} does not follow, the last term is {last}")]
+    /// An appended entry has a lower term than the previous entry. This is a bug in the caller. Nothing was written.
+    #[error("cannot append entry {found}: its term is lower than the last term {last}")]
     TermFalls {
-        /// The last term.
+        /// The term of the previous entry.
         last: Term,
-        /// The entry.
+        /// The id of the rejected entry.
         found: LogId,
     },
-    /// What an entry holds is not one whole record batch of version 2, or is too large. A bug of the caller; nothing
-    /// was written.
+    /// The entry's body is not exactly one complete v2 record batch, or is too large. This is a bug in the caller. Nothing was written.
     #[error("entry {0} is not one record batch")]
     NotABatch(LogId),
     /// The partition has no offsets left.
     #[error("the partition has no offsets left")]
     OffsetsUsedUp,
-    /// The entries asked for are not in the log.
+    /// The requested entries are not in the log.
     #[error("raft indexes {}..{} are not all in the log, which has {}..{}", asked.start, asked.end, has.start, has.end)]
     NoSuchEntries {
-        /// What was asked for.
+        /// The requested index range.
         asked: Range<RaftIndex>,
-        /// What there is.
+        /// The index range that the log contains.
         has: Range<RaftIndex>,
     },
-    /// The entries asked for cannot be read.
+    /// The requested entries are corrupt.
     #[error(transparent)]
     Damaged(Box<Damage>),
-    /// A purge beyond the log's end without a durable checkpoint for that point, which would say where the log goes on.
-    #[error("cannot purge to {upto}: the log ends at {last:?} and no descriptor says what follows")]
+    /// A purge went past the end of the log, and there is no durable checkpoint at the purge point from which the log could continue.
+    #[error("cannot purge to {upto}: the log ends at {last:?} and there is no checkpoint to continue from")]
     PurgeWithoutCheckpoint {
-        /// The purge's end.
+        /// The last entry to purge.
         upto: LogId,
-        /// The log's end.
+        /// The last entry of the log.
         last: Option<LogId>,
     },
-    /// A truncation of entries that are purged or known to be committed. A bug of the caller; nothing was changed.
+    /// A truncation would remove entries that are purged or known to be committed. This is a bug in the caller. Nothing was changed.
     #[error("cannot truncate from index {from}: entries up to {kept} are committed")]
     TruncateCommitted {
-        /// Where to truncate from.
+        /// The first index that the truncation would remove.
         from: RaftIndex,
-        /// The last entry that must stay.
+        /// The last entry that must be kept.
         kept: LogId,
     },
-    /// A checkpoint names an entry that is not durable here yet. Nothing was written.
-    #[error("the descriptor at {id} is ahead of what is flushed, {flushed:?}")]
+    /// A checkpoint refers to an entry that is not yet durable on this replica. Nothing was written.
+    #[error("the checkpoint at {id} is ahead of the last flushed entry {flushed:?}")]
     NotFlushed {
-        /// The checkpoint's entry.
+        /// The last entry that the checkpoint covers.
         id: LogId,
-        /// The last entry that is durable.
+        /// The last durable entry.
         flushed: Option<LogId>,
     },
 }
@@ -115,23 +114,23 @@ impl From<io::Error> for LogError {
     }
 }
 
-/// Why a read by offset has failed.
+/// An error from reading a log by offset.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The offset is before the first that is stored, or after the visible end.
+    /// The offset is below the first stored offset or above the visible end offset.
     #[error("offset {offset} is not between {first} and {end}")]
     OutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: Offset,
-        /// The first offset that there is.
+        /// The first stored offset.
         first: Offset,
-        /// The visible end.
+        /// The offset at which the data visible to the reader ends.
         end: Offset,
     },
-    /// The offset lies in damaged bytes. The rest of the log can be read.
+    /// The offset is in a corrupt range. The rest of the log is readable.
     #[error(transparent)]
     Corrupt(Box<Damage>),
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }

@@ -1,8 +1,7 @@
-//! Making a log durable.
+//! Flushes a log to make appended entries durable.
 //!
 //! # Invariants
-//! - What a flush reports as durable is captured before its first sync begins. It then syncs each file with unsynced
-//!   bytes of that, oldest first, and the names of new files. Or, if it is small, the write-ahead log syncs a copy.
+//! - A flush captures the last entry that it will report as durable before its first sync starts. It then syncs every file with unsynced bytes up to that entry, oldest first, and the directory if files were created. For a small flush, the write-ahead log syncs a copy of the bytes instead.
 //! - A failed sync is never retried: all later flushes of the log fail.
 
 use std::io;
@@ -18,23 +17,23 @@ use super::segment::Segment;
 use crate::flaws::Flaws;
 use crate::ids::{LogId, PartitionId};
 
-/// How many bytes are synced between two flushed marks in the journal.
+/// The number of bytes synced between two flushed marks in the journal.
 const MARK_BYTES: u64 = 8 << 20;
 
-/// One flush of one log: what to sync, and what is durable then.
-#[must_use = "a flush does nothing until it is run, and says nothing until it is ended"]
+/// A pending flush of one log: the files to sync, and the entry that is durable afterward.
+#[must_use = "a flush does nothing until it is run, and is not recorded until `end_flush` is called"]
 pub struct FlushPlan {
     pub(super) partition: PartitionId,
     upto: LogId,
-    /// The point after that entry.
+    /// The position after the entry `upto`.
     pub(super) mark: FlushedPoint,
-    /// All that is not durable, if that is little and ends a segment whose file is.
+    /// A copy of all non-durable bytes, for the WAL. Set only if they are few and are the tail of a segment whose file is already durable.
     pub(super) copy: Option<(Arc<Segment>, Vec<u8>)>,
     truncations: u64,
-    /// Oldest first, each with the end of the data that the flush covers.
+    /// The segments to sync, oldest first, each with the position up to which the flush covers it.
     files: Vec<(Arc<Segment>, u64)>,
     names: u64,
-    /// The directory, if files in it are new.
+    /// The directory to sync, if it contains new files.
     dir: Option<(Arc<dyn Disk>, String)>,
     failed: Arc<AtomicBool>,
 }
@@ -46,27 +45,27 @@ impl std::fmt::Debug for FlushPlan {
 }
 
 impl FlushPlan {
-    /// The last entry that is durable when the flush has ended.
+    /// Returns the last entry that is durable once the flush completes.
     #[must_use]
     pub fn upto(&self) -> LogId {
         self.upto
     }
 
-    /// Whether the write-ahead log can make it durable.
+    /// Returns whether the flush is small enough for the write-ahead log, and otherwise eligible for it.
     #[must_use]
     pub fn is_small(&self) -> bool {
         self.copy.is_some()
     }
 
-    /// Notes that its entries are durable without a sync of their segment.
+    /// Records that the entries were made durable by the WAL, so their segment is still unsynced.
     pub(super) fn leave_unsynced(&mut self) {
         self.files.clear();
     }
 
-    /// Syncs the files and names. Blocks; to be called inside [`Disk::offload`].
+    /// Syncs the segment files and, if needed, their directory. Blocks, so call it inside [`Disk::offload`].
     ///
     /// # Errors
-    /// If a sync fails, or one has failed earlier. This is final: the process must stop.
+    /// If this sync or an earlier one failed. The error is fatal: the process must stop.
     pub fn run(&self) -> io::Result<()> {
         if self.failed.load(Ordering::Acquire) {
             return Err(io::Error::other("an earlier write or sync of this log failed"));
@@ -81,7 +80,7 @@ impl FlushPlan {
     fn sync(&self) -> io::Result<()> {
         for (segment, _) in &self.files {
             match segment.file.sync() {
-                // The segment was truncated or deleted since, so none of it has to be durable.
+                // The segment was removed by a truncation or deletion in the meantime, so it no longer needs to be durable.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && segment.is_removed() => {}
                 synced => synced?,
             }
@@ -94,13 +93,13 @@ impl FlushPlan {
 }
 
 impl Log {
-    /// Sets whether flushes may be [small](FlushPlan::is_small), for which appends are copied.
+    /// Enables or disables [small](FlushPlan::is_small) flushes. While they are enabled, appended bytes are copied for the WAL.
     pub fn allow_small_flushes(&self, allowed: bool, flaws: Flaws) {
         let unflushed = &mut self.shared_mut().unflushed;
         (unflushed.is_kept, unflushed.flaws) = (allowed, flaws);
     }
 
-    /// Begins a flush of all that has been appended; `None` if all of it is durable.
+    /// Starts a flush of all appended entries. Returns `None` if they are already durable.
     pub fn begin_flush(&self) -> Option<FlushPlan> {
         let shared = &mut *self.shared_mut();
         let copy = shared.unflushed.take(shared.flushed.map(|id| id.index));
@@ -108,6 +107,7 @@ impl Log {
         if shared.flushed == Some(upto) || shared.segments.is_empty() {
             return None;
         }
+
         let segment = shared.segments.last()?;
         let (position, was_synced) = {
             let state = segment.lock();
@@ -118,7 +118,7 @@ impl Log {
         let new_names = shared.files_created > shared.files_created_synced;
         Some(FlushPlan {
             partition: self.id,
-            // A replay creates no file, and the sync of a directory does not cover the inodes in it.
+            // The WAL requires a segment file that is already durable: replay does not create files, and syncing a directory does not sync the inodes in it.
             copy: copy.filter(|_| was_synced && !new_names).map(|bytes| (Arc::clone(segment), bytes)),
             upto,
             mark: FlushedPoint { id: upto, next_offset: shared.next_offset, place },
@@ -130,8 +130,7 @@ impl Log {
         })
     }
 
-    /// Ends a flush that has run, and returns the last durable entry. If the log was truncated meanwhile, the flush
-    /// does not count: begin another while [`super::LogState::flushed`] is behind `last`.
+    /// Completes a flush that has been run, and returns the last durable entry. If the log was truncated in the meantime, the flush is ignored. The caller should start another flush while [`super::LogState::flushed`] is behind `last`.
     ///
     /// # Errors
     /// [`LogError::Failed`] if this or an earlier flush failed.
@@ -141,6 +140,7 @@ impl Log {
         if plan.truncations != shared.truncations {
             return Ok(shared.flushed);
         }
+
         for (segment, bytes) in &plan.files {
             let mut state = segment.lock();
             state.synced = state.synced.max(*bytes);
@@ -150,6 +150,7 @@ impl Log {
             state.synced < state.end.pos
         });
         shared.files_created_synced = shared.files_created_synced.max(plan.names);
+
         if shared.flushed.is_none_or(|flushed| flushed.index < plan.upto.index) {
             let before = shared.flushed.replace(plan.upto);
             shared.durable = Some(plan.mark);
@@ -163,8 +164,7 @@ impl Log {
         Ok(shared.flushed)
     }
 
-    /// Gives the journal the newest flushed mark, if it has an older one. To be called each second while the log is
-    /// written to; flushes do it by themselves at each roll and each 8 MiB.
+    /// Passes the latest flushed mark to the journal, if it has changed. Call this once per second while the log is being written. Flushes also do this automatically after each roll and every 8 MiB.
     pub fn mark_flushed(&self) {
         let mut shared = self.shared_mut();
         self.put_mark(&mut shared);
@@ -180,11 +180,10 @@ impl Log {
         }
     }
 
-    /// Closes the log: flushes it, puts the final mark, gives back space allocated ahead, and writes the active
-    /// segment's index. Blocks. Nothing may be appended afterwards; sync the journal when all logs are closed.
+    /// Closes the log cleanly: flushes it, records the final flushed mark, releases preallocated space, and writes the active segment's index. Blocks. Nothing may be appended afterward. The caller must sync the journal after closing all logs.
     ///
     /// # Errors
-    /// The log is then not clean, and must not be opened as such.
+    /// If any step fails. The log must then not be reopened as cleanly closed.
     pub fn close_cleanly(&self) -> Result<(), LogError> {
         let writer = self.writer();
         self.check_writable(&writer)?;
@@ -199,18 +198,20 @@ impl Log {
             self.end_flush(plan)?;
         }
         self.mark_flushed();
+
         let unnamed = {
             let shared = self.shared();
             shared.files_created > shared.files_created_synced
         };
         if unnamed {
-            // The flush has synced all names but that of an empty file, which a clean start takes for durable, too.
+            // The flush skips the directory sync if the only new file is empty, but startup after a clean shutdown assumes that this file is durable too.
             self.disk.sync_dir(&self.dir)?;
         }
+
         if let Some(active) = self.active() {
             let end = active.lock().end.pos;
             active.file.set_len(end)?;
-            // After the next start, what Raft appends before space is reserved must fit, even if the disk is full.
+            // Keep slack space allocated, so that entries that Raft appends without a reservation after the next startup fit even on a full disk.
             allocate_slack(active.file.as_ref(), end)?;
             active.file.sync()?;
             active.write_index(self.disk.as_ref())?;

@@ -1,4 +1,4 @@
-//! A log on a full disk: what is refused, and what still finds room.
+//! Tests of which log operations are rejected on a full disk and which still succeed.
 
 use super::disk::mem_disk::MemDisk;
 use super::entry::{Body, RaftEntryKind};
@@ -49,7 +49,7 @@ fn entries_of_rafts_own_go_past_a_segments_limit_when_there_is_no_room_for_anoth
     kit.append(1, batch(0, 1, 3800));
     kit.disk.set_capacity(Some(0));
     assert!(matches!(kit.log.reserve(100), Err(LogError::Full)));
-    kit.log.reserve_command(100).expect("commands find room");
+    kit.log.reserve_command(100).expect("commands can use the reserve");
     for _ in 0..20 {
         kit.append_raft(2, RaftEntryKind::Command, b"log start");
     }
@@ -62,7 +62,7 @@ fn entries_of_rafts_own_go_past_a_segments_limit_when_there_is_no_room_for_anoth
     kit.append_raft(4, RaftEntryKind::Blank, b"");
 }
 
-/// Otherwise these files would take up space until the broker starts again.
+/// Without the retry, these files would use disk space until the broker restarts.
 #[test]
 fn files_that_a_full_disk_kept_are_removed_when_there_is_room_again() {
     let kit = Kit::new(4000);
@@ -71,7 +71,7 @@ fn files_that_a_full_disk_kept_are_removed_when_there_is_room_again() {
     }
     kit.flush();
     kit.disk.set_capacity(Some(0));
-    // Votes use up all that the journal has allocated.
+    // Use up all of the journal's preallocated space with votes.
     let is_full = || {
         let (tell, told) = std::sync::mpsc::channel();
         let vote = bytes::Bytes::from(vec![1; 50_000]);
@@ -81,13 +81,13 @@ fn files_that_a_full_disk_kept_are_removed_when_there_is_room_again() {
     while !is_full() {}
     kit.log.purge(id(1, 7)).expect("in the log");
     assert_eq!(kit.log.delete_before(Offset(8)).segments, 8);
-    assert_eq!(kit.files(".log").len(), 9, "the journal has no room for the cut, after which they may go");
+    assert_eq!(kit.files(".log").len(), 9, "the files are kept until the journal has space to record the purge");
     kit.disk.set_capacity(None);
     assert_eq!(kit.log.delete_before(Offset(8)).segments, 0);
     assert_eq!(kit.files(".log").len(), 1);
 }
 
-/// Takes all that is free on the disk.
+/// Uses up all free space on the disk.
 fn fill(disk: &MemDisk) {
     const LARGE: u64 = 1 << 40;
     disk.set_capacity(Some(LARGE));
@@ -95,7 +95,7 @@ fn fill(disk: &MemDisk) {
     disk.set_capacity(Some(LARGE - free));
 }
 
-/// Space for these entries was reserved before, and Raft ends a group whose entry cannot be appended.
+/// Reserved space must stay available, because a failed append shuts down the Raft group.
 #[test]
 fn what_was_reserved_is_there_after_a_truncation_and_a_roll_on_a_full_disk() {
     let kit = Kit::new(1 << 20);
@@ -103,7 +103,7 @@ fn what_was_reserved_is_there_after_a_truncation_and_a_roll_on_a_full_disk() {
     kit.log.reserve(6000).expect("there is space");
     kit.append(1, batch(0, 1, 3000));
     fill(&kit.disk);
-    kit.log.truncate_from(RaftIndex(1)).expect("a name needs no space");
+    kit.log.truncate_from(RaftIndex(1)).expect("an empty file needs no space");
     kit.append_raft(2, RaftEntryKind::Blank, b"of the next leader");
     kit.disk.set_capacity(None);
     kit.log.reserve(300_000).expect("there is space");
@@ -126,11 +126,11 @@ fn batches_leave_some_of_the_disk_to_what_makes_room_on_it() {
     }
     let free = disk::Disk::space(&kit.disk).expect("the disk works").free_bytes;
     assert!((2 * MIB..4 * MIB).contains(&free), "{free} bytes are free");
-    kit.log.reserve_command(100).expect("commands find room");
+    kit.log.reserve_command(100).expect("commands can use the reserve");
     kit.append_raft(1, RaftEntryKind::Command, b"log start");
-    kit.log.roll().expect("a roll finds room");
+    kit.log.roll().expect("a roll can use the reserve");
     kit.flush();
     kit.log.purge(id(1, number)).expect("in the log");
     assert!(kit.log.delete_before(Offset(i64::MAX)).segments > 50);
-    kit.log.reserve(100_100).expect("there is room again");
+    kit.log.reserve(100_100).expect("there is space again");
 }

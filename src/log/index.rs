@@ -1,7 +1,6 @@
-//! A segment's sparse index, and its file beside a sealed segment.
+//! A segment's sparse index, and the index file that is stored next to a sealed segment.
 //!
-//! One mark for each 16 KiB of log, or for each batch if that is larger, and the places of Raft's own entries, which
-//! Fetch skips. The file is a cache with a CRC: if missing or bad, it is rebuilt from the entries' headers.
+//! The index has one entry per 16 KiB of log, or one per batch if batches are larger. It also records the positions of Raft-internal entries, which Fetch skips. The index file is a CRC-protected cache: if it is missing or corrupt, the index is rebuilt from the entry headers.
 
 use bytes::{BufMut, Bytes};
 
@@ -12,30 +11,30 @@ use super::name::SegmentName;
 use crate::ids::{Offset, RaftIndex, Timestamp};
 use crate::protocol::batch::{BatchHeader, crc32c};
 
-/// Bytes of log between two marks.
+/// The minimum number of log bytes between two index entries.
 const SPACING: u64 = 16 << 10;
 const MAGIC: [u8; 4] = *b"OTIX";
-/// Kafka's "no timestamp".
+/// The value that Kafka uses for a missing timestamp.
 pub(super) const NO_TIMESTAMP: Timestamp = Timestamp(-1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     at: Point,
-    /// The highest timestamp of all batches before this point.
+    /// The max timestamp of all batches before this position.
     max_before: Timestamp,
 }
 
-/// Bytes of adjacent entries of Raft's own.
+/// A byte range in a segment file. The index stores one for each run of adjacent Raft-internal entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Gap {
     pub(in crate::log) from: u64,
     pub(super) to: u64,
 }
 
-/// The index of a segment, or of its later part.
+/// The sparse index of a segment, or of the segment's tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Index {
-    /// Where the index begins: at the segment's start, or later while the part before has not been needed.
+    /// The start of the indexed range. This is later than the start of the segment until the earlier part is needed.
     from: Point,
     entries: Vec<Entry>,
     gaps: Vec<Gap>,
@@ -57,12 +56,12 @@ impl Index {
         self.max_timestamp
     }
 
-    /// The highest timestamp of the segment's first batch.
+    /// Returns the max timestamp of the segment's first batch.
     pub(super) fn first_timestamp(&self) -> Timestamp {
         self.first_timestamp
     }
 
-    /// Adds the next entry.
+    /// Updates the index with the next log entry.
     pub(super) fn add(&mut self, at: Point, header: &BatchHeader, next: Point) {
         if self.entries.last().is_none_or(|last| at.pos - last.at.pos >= SPACING) {
             self.entries.push(Entry { at, max_before: self.max_timestamp });
@@ -81,12 +80,12 @@ impl Index {
         }
     }
 
-    /// Adds a mark behind a part that cannot be read.
+    /// Adds an index entry at the end of an unreadable range.
     pub(super) fn skip(&mut self, to: Point) {
         self.entries.push(Entry { at: to, max_before: self.max_timestamp });
     }
 
-    /// Joins this index to that of the part before it.
+    /// Appends this index to `before`, the index of the preceding part of the segment, and returns the result.
     pub(super) fn behind(self, mut before: Self) -> Self {
         before.entries.extend(self.entries.into_iter().map(|mut entry| {
             entry.max_before = entry.max_before.max(before.max_timestamp);
@@ -100,33 +99,33 @@ impl Index {
         before
     }
 
-    /// The last mark at or before the entry with this index; `None` if the index begins later.
+    /// Returns the last indexed position at or before the entry at `index`, or `None` if the indexed range starts later.
     pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<Point> {
         self.seek(index >= self.from.index, |entry| entry.at.index <= index)
     }
 
-    /// The last mark at or before the batch with this offset.
+    /// Returns the last indexed position at or before the batch that contains `offset`.
     pub(super) fn seek_offset(&self, offset: Offset) -> Option<Point> {
         self.seek(self.from.pos == 0 || offset >= self.from.offset, |entry| entry.at.offset <= offset)
     }
 
-    /// The last mark at or before a position.
+    /// Returns the last indexed position at or before `pos`.
     pub(super) fn seek_pos(&self, pos: u64) -> Option<Point> {
         self.seek(pos >= self.from.pos, |entry| entry.at.pos <= pos)
     }
 
-    /// The last mark before the first batch whose timestamp is at or above `timestamp`.
+    /// Returns the last indexed position before the first batch whose timestamp is at least `timestamp`.
     pub(super) fn seek_time(&self, timestamp: Timestamp) -> Option<Point> {
         self.seek(self.from.pos == 0, |entry| entry.max_before < timestamp)
     }
 
-    /// The first mark after a position.
+    /// Returns the first indexed position after `pos`.
     pub(super) fn after(&self, pos: u64) -> Option<Point> {
         let at = self.entries.partition_point(|entry| entry.at.pos <= pos);
         self.entries.get(at).map(|entry| entry.at)
     }
 
-    /// The gaps that touch `from..to`.
+    /// Returns the byte ranges of Raft-internal entries that overlap `from..to`.
     pub(super) fn gaps(&self, from: u64, to: u64) -> Vec<Gap> {
         let first = self.gaps.partition_point(|gap| gap.to <= from);
         self.gaps[first..].iter().copied().take_while(|gap| gap.from < to).collect()
@@ -140,9 +139,10 @@ impl Index {
         Some(at.checked_sub(1).map_or(self.from, |at| self.entries[at].at))
     }
 
-    /// The bytes of the index file of a segment whose data ends at `end`.
+    /// Encodes the index file for a segment whose data ends at `end`.
     pub(super) fn encode(&self, name: SegmentName, end: Point) -> Vec<u8> {
-        assert_eq!(self.from.pos, 0, "only a whole index is written");
+        assert_eq!(self.from.pos, 0, "only a complete index can be written");
+
         let mut body = Vec::with_capacity(64 + self.entries.len() * 32 + self.gaps.len() * 16);
         body.put_u32(FORMAT_VERSION);
         put_point(&mut body, Point::start_of(name));
@@ -160,6 +160,7 @@ impl Index {
             body.put_u64(gap.from);
             body.put_u64(gap.to);
         }
+
         let mut out = Vec::with_capacity(body.len() + 8);
         out.extend_from_slice(&MAGIC);
         out.put_u32(crc32c(&[&body]));
@@ -167,7 +168,7 @@ impl Index {
         out
     }
 
-    /// Decodes an index file: the index, and where the data ended. On an error the index has to be rebuilt.
+    /// Decodes an index file. Returns the index and the end of the data that it covers. On error, the index must be rebuilt.
     pub(super) fn decode(name: SegmentName, bytes: Bytes) -> Result<(Self, Point), Malformed> {
         let mut from = Reader::new(bytes.clone());
         let (magic, crc) = (from.array::<4>()?, from.u32()?);
@@ -178,6 +179,7 @@ impl Index {
         if start != Point::start_of(name) || from.u32()? != name.generation {
             return Err(Malformed);
         }
+
         let end = read_point(&mut from)?;
         let mut index = Self::new(start);
         index.first_timestamp = Timestamp(from.i64()?);

@@ -1,18 +1,14 @@
-//! `raft.journal`: one record log for each data directory, with the votes, committed and purged indexes, flushed marks
-//! and checkpoints of all its Raft groups.
+//! The journal (`raft.journal`): an append-only file per data directory that stores the votes, committed and purged indexes, flushed marks and checkpoints of all its Raft groups.
 //!
 //! # Invariants
-//! - One frame at a time: a frame is written only after the one before it was synced. So a bad frame with a valid one
-//!   behind it is damage, and the journal refuses to open. A bad last frame was never acknowledged, and is cut.
-//! - A value counts only after the sync, when its callback says `Ok`. Marks, committed and purged indexes have no
-//!   callback: after a crash they may be old, and their readers allow for that.
-//! - 1 MiB is always allocated ahead, so that votes can be written on a full disk. `log/journal/priority` says what else is
-//!   written then.
-//! - Nothing is remembered of a removed group until its log is opened again.
-//! - No record is encoded under the `queue` lock, for which all callers wait (`sync::holds`).
-//! - After a failed sync nothing is written or acknowledged any more.
+//! - A frame is written only after the previous frame has been synced. An invalid frame followed by a valid one is therefore corruption, and the journal refuses to open. An invalid last frame was never acknowledged and is truncated.
+//! - A value is durable only after the sync, when its callback receives `Ok`. Flushed marks, committed indexes and purged indexes have no callback. They may be stale after a crash, and their readers tolerate that.
+//! - 1 MiB is always preallocated, so that votes can be written on a full disk. `log/journal/priority` defines which other records are written in that case.
+//! - Updates for a removed group are discarded until its log is opened again.
+//! - Records are never encoded while holding the `queue` lock, because every caller needs that lock (`sync::holds`).
+//! - After a failed sync, nothing more is written or acknowledged.
 //!
-//! The journal does not decode votes, memberships or machine states, and never touches segment files.
+//! The journal treats votes, memberships and state machine snapshots as opaque bytes, and never touches segment files.
 
 mod compaction;
 mod file;
@@ -41,25 +37,24 @@ pub use super::journal::file::{JOURNAL, JournalError};
 pub use super::journal::frame::FORMAT_VERSION;
 pub use super::journal::state::GroupState;
 
-/// Called once: after the sync that made the value durable, or with the error that prevents it.
-/// `ErrorKind::StorageFull`: the value was not written, and the journal goes on. Any other error is final.
+/// A completion callback, called once after the value is synced or with the error that prevented it. `ErrorKind::StorageFull` means that the value was not written but the journal is still usable. Any other error is fatal.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// See the module's documentation.
+/// Durable storage for the votes, checkpoints and log positions of all Raft groups in a data directory.
 #[derive(Debug)]
 pub struct Journal {
     pub(super) disk: Arc<dyn Disk>,
-    /// Held for moments only, never during a write.
+    /// The in-memory state and pending requests. The lock is held only briefly, and never during a write.
     queue: Mutex<Queue, order::Journal>,
-    /// Held during writes: there is one commit at a time.
+    /// The journal file. The lock is held during writes, so commits run one at a time.
     file: Mutex<JournalFile, order::JournalFile>,
     parents: SyncedDirs,
 }
 
-/// Called with the reason when the journal fails.
+/// A callback that receives the error message when the journal fails.
 pub type OnFailure = Box<dyn FnOnce(String) + Send>;
 
-/// What a caller waits for.
+/// A journal operation whose completion a caller waits for.
 enum Request {
     Record(Record),
     /// See [`Journal::sync`].
@@ -74,10 +69,10 @@ pub(super) struct Queue {
     waiting: Vec<(Request, Done)>,
     lazy: Deferred,
     removed: Removed,
-    /// For logs with a roll's checkpoint that is not written yet: the bytes before each segment's end.
+    /// The cumulative log size at the end of each segment, for each log with a pending roll checkpoint.
     sizes: BTreeMap<PartitionId, Vec<(RaftIndex, u64)>>,
     committing: bool,
-    /// Whether a compaction is running, and the callbacks that wait for its end, with their results.
+    /// Whether a compaction is running. Callbacks that must wait for it are kept in `after_compaction` with their results.
     compacting: bool,
     after_compaction: Vec<(Done, io::Result<()>)>,
     failed: bool,
@@ -94,28 +89,28 @@ impl std::fmt::Debug for Queue {
 }
 
 impl Journal {
-    /// Creates the journal of a new data directory; it is durable on return.
+    /// Creates the journal for a new data directory. The journal is durable on return.
     ///
     /// # Errors
-    /// [`JournalError::Exists`] if there is one.
+    /// [`JournalError::Exists`] if the data directory already has a journal.
     pub fn create(disk: Arc<dyn Disk>) -> Result<Arc<Self>, JournalError> {
         let file = JournalFile::create(disk.as_ref())?;
         Ok(Self::with(disk, file, Groups::default()))
     }
 
-    /// Opens the journal and reads it from the device, not from the page cache. A torn last frame is cut.
+    /// Opens the journal and reads it from disk, bypassing stale data in the page cache. A torn last frame is truncated.
     ///
     /// # Errors
-    /// A [`JournalError`] that says what is wrong, and where.
+    /// Returns a [`JournalError`] that describes the problem and its position in the file.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Arc<Self>, JournalError> {
         let (file, groups) = JournalFile::open(disk.as_ref())?;
         Ok(Self::with(disk, file, groups))
     }
 
-    /// Reads what the journal holds of each group, and changes nothing. For when no broker runs.
+    /// Reads the stored state of every group without modifying the journal. Intended for use while the broker is stopped.
     ///
     /// # Errors
-    /// As for [`Journal::open`].
+    /// Returns the same errors as [`Journal::open`].
     pub fn inspect(disk: &dyn Disk) -> Result<BTreeMap<PartitionId, GroupState>, JournalError> {
         let owned = |(id, state)| (id, Arc::unwrap_or_clone(state));
         JournalFile::look(disk).map(|groups| groups.0.into_iter().map(owned).collect())
@@ -130,7 +125,7 @@ impl Journal {
         &self.parents
     }
 
-    /// Returns what is remembered of a group: votes and checkpoints once they are durable, other values as last put.
+    /// Returns a group's state. Votes and checkpoints are included only once they are durable. Other fields have their latest value, even if it is not written yet.
     #[must_use]
     pub fn group(&self, id: PartitionId) -> GroupState {
         let (state, waiting) = {
@@ -140,32 +135,29 @@ impl Journal {
         waiting.over(state.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
-    /// Returns the checkpoint to send as a snapshot while the log starts at `log_start`: one taken at a roll. It is
-    /// kept until a later one can be sent, so that the log may be purged up to it.
+    /// Returns the roll checkpoint to send as a snapshot when the log start offset is `log_start`. The journal keeps this checkpoint until a later one can be sent, so the log may be purged up to it.
     #[must_use]
     pub fn snapshot(&self, id: PartitionId, log_start: Offset) -> Option<Checkpoint> {
         Arc::make_mut(self.queue().groups.0.get_mut(&id)?).snapshot(log_start).cloned()
     }
 
-    /// Returns all groups of which something durable is remembered.
+    /// Returns all groups that have durable state in the journal.
     #[must_use]
     pub fn groups(&self) -> Vec<PartitionId> {
         self.queue().groups.0.keys().copied().collect()
     }
 
-    /// Remembers a vote; `done` is called after the sync. Votes become durable in the order of the calls.
+    /// Stores a vote and calls `done` after the sync. Votes become durable in call order.
     pub fn put_vote(self: &Arc<Self>, id: PartitionId, vote: Bytes, done: Done) {
         self.put(id, Change::Vote(vote), done);
     }
 
-    /// Remembers a checkpoint that came from another replica, before the log is purged up to it. One of this replica's
-    /// own log goes through [`super::Log::put_checkpoint`], which makes sure that the log is synced that far.
+    /// Stores a checkpoint received from another replica. Call this before purging the log up to the checkpoint. For a local checkpoint, use [`super::Log::put_checkpoint`], which verifies that the log is synced that far.
     pub fn put_checkpoint(self: &Arc<Self>, id: PartitionId, checkpoint: Checkpoint, done: Done) {
         self.put(id, Change::Checkpoint(Box::new(checkpoint)), done);
     }
 
-    /// As [`Journal::put_checkpoint`], for a roll. `sizes` says how many bytes of the log lie before each segment's
-    /// end.
+    /// Like [`Journal::put_checkpoint`], but for a roll checkpoint. `sizes` gives the cumulative log size at the end of each segment.
     pub(super) fn put_roll(
         self: &Arc<Self>,
         id: PartitionId,
@@ -177,12 +169,12 @@ impl Journal {
         self.put_checkpoint(id, checkpoint, done);
     }
 
-    /// Remembers a log's cleaned segments, which are durable.
+    /// Stores the manifest of a log's cleaned segments. The segments must already be durable.
     pub(super) fn put_cleaned(self: &Arc<Self>, id: PartitionId, manifest: Manifest, done: Done) {
         self.put(id, Change::Cleaned(Arc::new(manifest)), done);
     }
 
-    /// Forgets a group and all of its values. Later values are not taken until its log is opened again.
+    /// Removes a group and all its state. Later updates for the group are discarded until its log is opened again.
     pub fn remove_group(self: &Arc<Self>, id: PartitionId, done: Done) {
         {
             let mut queue = self.queue();
@@ -193,42 +185,42 @@ impl Journal {
         self.ask(Request::Record(Record::Group(id, Change::Removed)), done);
     }
 
-    /// Called when a group's log is opened. If the group was removed before, this is a new one.
+    /// Called when a group's log is opened. If the group was removed earlier, updates for it are accepted again.
     pub(super) fn begin_group(&self, id: PartitionId) {
         self.queue().removed.forget(id);
     }
 
-    /// Calls `done` when everything put before is durable; on a full disk maybe only votes, removals and raft cuts.
+    /// Calls `done` once all earlier updates are durable. On a full disk, only votes, group removals and purge points are guaranteed to be durable.
     pub fn sync(self: &Arc<Self>, done: Done) {
         self.ask(Request::Sync, done);
     }
 
-    /// Calls `done` when everything put before is durable, without exception, or with the error that prevents it. A
-    /// running compaction ends first. If nothing is put afterwards, another process may open the data directory.
+    /// Calls `done` once all earlier updates are durable, even on a full disk, or with the error that prevented it. Also waits for a running compaction. If no further updates follow, another process may then open the data directory.
     pub fn sync_all(self: &Arc<Self>, done: Done) {
         self.ask(Request::SyncAll, done);
     }
 
-    /// Remembers a committed index with the next frame. [`super::Log::save_committed`] never puts more than is flushed.
+    /// Queues a committed index to be written with the next frame. [`super::Log::save_committed`] caps the index at the last flushed entry.
     pub fn put_committed(&self, id: PartitionId, committed: LogId) {
         self.remember(id, |lazy| lazy.put_committed(id, committed));
     }
 
-    /// Remembers the raft cut with the next frame.
+    /// Queues the id of the last purged entry to be written with the next frame.
     pub fn put_purged(&self, id: PartitionId, purged: LogId) {
         self.remember(id, |lazy| lazy.put_purged(id, purged));
     }
 
-    /// Remembers, with the next frame, up to where a log's files are synced.
+    /// Queues a flushed mark, the position up to which a log's files are synced, to be written with the next frame.
     pub fn put_mark(&self, id: PartitionId, mark: FlushedPoint) {
         self.remember(id, |lazy| lazy.put_mark(id, mark));
     }
 
-    /// Stores those of the marks that are later than the stored ones; durable on return. No log may be open. Blocks.
+    /// Stores each flushed mark that is newer than the group's current one. The marks are durable on return. No log may be open. Blocks.
     pub(super) fn raise_marks(&self, mut marks: Vec<(PartitionId, FlushedPoint)>) -> io::Result<()> {
         let age = |mark: &FlushedPoint| (mark.place.segment.generation, mark.id.index);
         marks.retain(|(id, mark)| self.group(*id).mark.is_none_or(|stored| age(&stored) < age(mark)));
         marks.sort_by_key(|(_, mark)| age(mark));
+
         let records: Vec<Record> = marks.into_iter().map(|(id, mark)| Record::Group(id, Change::Mark(mark))).collect();
         let (mut file, all) = (self.file.lock(), Vec::from_iter(&records));
         if !file.has_room_for(&all)? && !file.fits(&all, 0) {
@@ -246,8 +238,7 @@ impl Journal {
         }
     }
 
-    /// Calls `hook` once, with the reason, when a write or sync fails, or now if one has. Callers do not always wait
-    /// for a result, but nothing that needs the journal can go on.
+    /// Calls `hook` once with the error message when a write or sync fails, or immediately if one already has. The hook is needed because callers do not always wait for a result, yet nothing that depends on the journal can continue after a failure.
     pub fn on_failure(&self, hook: OnFailure) {
         let mut queue = self.queue();
         if queue.failed {
@@ -268,7 +259,7 @@ impl Journal {
         }
     }
 
-    /// Whether a write or sync failed: nothing is acknowledged any more, and the process must stop.
+    /// Returns whether a write or sync has failed. If so, nothing more is acknowledged and the process must stop.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.queue().failed
@@ -287,6 +278,7 @@ impl Journal {
             drop(queue);
             return done(Err(io::Error::new(io::ErrorKind::NotFound, "the group was removed")));
         }
+
         queue.waiting.push((asked, done));
         if queue.committing {
             return;
@@ -301,7 +293,7 @@ impl Journal {
         self.disk.offload(Lane::Flush, Box::new(move || journal.commit()));
     }
 
-    /// Writes everything that waits as one frame. Values that are put meanwhile go into the next one.
+    /// Writes all pending updates as one frame. Updates that arrive in the meantime go into the next frame.
     fn commit(self: &Arc<Self>) {
         let (waiting, lazy, failed) = {
             let mut queue = self.queue();
@@ -314,11 +306,13 @@ impl Journal {
             self.fail(&error);
             ((0..count).map(|_| Err(copy_of(&error))).collect(), false)
         });
+
         for ((asked, done), result) in asked.iter().zip(dones).zip(results) {
             if let Some((done, result)) = self.defer_if_compacting(asked, done, result) {
                 done(result);
             }
         }
+
         let mut queue = self.queue();
         queue.committing = !queue.waiting.is_empty();
         let goes_on = queue.committing;
@@ -332,8 +326,7 @@ impl Journal {
         }
     }
 
-    /// Writes a frame and applies its records; on a full disk, some are left out. Returns the result for each of
-    /// `asked`, and whether a compaction is to begin.
+    /// Writes a frame and applies its records to the in-memory state. On a full disk, low-priority records are omitted. Returns the result of each request in `asked`, and whether a compaction should start.
     fn write(&self, asked: &[Request], lazy: &[Record]) -> io::Result<(Vec<io::Result<()>>, bool)> {
         let mut file = self.file.lock();
         let records = asked.iter().filter_map(|it| if let Request::Record(record) = it { Some(record) } else { None });
@@ -342,6 +335,7 @@ impl Journal {
         let is_written = |record: &Record| part.is_some_and(|part| part.has(record));
         let written: Vec<&Record> = all.into_iter().filter(|it| is_written(it)).collect();
         file.append(&written)?;
+
         let compacts = {
             let queue = &mut *self.queue();
             for record in written {
@@ -359,6 +353,7 @@ impl Journal {
             }
             file.is_long() && !std::mem::replace(&mut queue.compacting, true)
         };
+
         let are_cuts_written = lazy.iter().all(|it| is_written(it) || !Priority::Cuts.has(it));
         let is_done = |it: &Request| match it {
             Request::Record(record) => is_written(record),
@@ -369,7 +364,7 @@ impl Journal {
         Ok((asked.iter().map(answer).collect(), compacts))
     }
 
-    /// Keeps the answer to a [`Request::SyncAll`] while a compaction is running, and returns any other.
+    /// Defers the completion of a [`Request::SyncAll`] while a compaction is running. In all other cases, returns the callback and result to the caller.
     fn defer_if_compacting(
         &self,
         asked: &Request,
@@ -396,7 +391,7 @@ impl Journal {
         last.into_iter().for_each(|(done, result)| done(result));
     }
 
-    /// Sets how many dead bytes are worth a compaction.
+    /// Sets the number of obsolete bytes above which the journal is compacted.
     #[cfg(test)]
     pub(super) fn compact_above(&self, dead_bytes: u64) {
         self.file.lock().compact_above(dead_bytes);
@@ -407,7 +402,7 @@ impl Journal {
     }
 }
 
-/// The largest part of a frame that fits on a full disk. All of it is tried only for a [`Request::SyncAll`].
+/// Returns the most inclusive priority class whose records fit on a full disk. Writing all records is attempted only for a [`Request::SyncAll`].
 fn part_that_fits(file: &JournalFile, asked: &[Request], all: &[&Record]) -> Option<Priority> {
     let insists = asked.iter().any(|it| matches!(it, Request::SyncAll));
     let parts = Priority::ON_FULL_DISK.into_iter().filter(|(part, _)| insists || *part != Priority::All);
@@ -418,7 +413,7 @@ fn part_that_fits(file: &JournalFile, asked: &[Request], all: &[&Record]) -> Opt
     fitting.next().map(|(part, _)| part)
 }
 
-/// Copies an error for the next callback. A final one must not look like a full disk.
+/// Copies a fatal error for another callback. The error kind is dropped so that it cannot be mistaken for a recoverable full disk.
 fn copy_of(error: &io::Error) -> io::Error {
     io::Error::other(error.to_string())
 }

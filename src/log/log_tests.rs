@@ -1,4 +1,4 @@
-//! The log as a whole: appended to, read in every way, truncated, deleted from, damaged, opened again.
+//! End-to-end tests of a log: appends, all read paths, truncation, deletion, corruption and recovery.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ fn range(from: u64, to: u64) -> std::ops::Range<RaftIndex> {
     RaftIndex(from)..RaftIndex(to)
 }
 
-/// Blank, three batches, a membership, two batches, a command: offsets 0..14 in batches of 2, 3, 4 and 3, 2 records.
+/// Creates a log with a blank entry, three batches, a membership entry, two batches and a command. The batches have 2, 3, 4, 3 and 2 records, at offsets 0..14.
 fn mixed(segment_bytes: u64) -> (Kit, Vec<Vec<u8>>) {
     let kit = Kit::new(segment_bytes);
     let mut stored = Vec::new();
@@ -72,7 +72,7 @@ fn what_is_read_is_the_same_after_a_kill_and_after_a_clean_stop() {
         let before = kit.log.state();
         let kit = kit.restart(segment_bytes);
         let after = LogState { flushed: before.last, ..before };
-        assert_eq!(kit.log.state(), after, "after kill -9 all that was written is there, and durable now");
+        assert_eq!(kit.log.state(), after, "after kill -9, all written entries are recovered and durable");
         assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), stored.concat());
         let kit = kit.stop_and_start(segment_bytes);
         assert_eq!(kit.log.state(), after);
@@ -181,7 +181,7 @@ fn a_failed_sync_stops_the_log_for_good() {
     assert!(plan.run().is_err());
     assert!(matches!(kit.log.end_flush(plan), Err(LogError::Failed)));
     let again = kit.log.begin_flush().expect("nothing is durable");
-    assert!(again.run().is_err(), "the kernel would say Ok now");
+    assert!(again.run().is_err(), "the flush must fail even though a retried sync would succeed");
     let blank = Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
     assert!(matches!(kit.log.append(&[entry(2, 8, blank)]), Err(LogError::Failed)));
     assert_eq!(kit.log.state().flushed, None);
@@ -248,11 +248,11 @@ fn a_log_holds_what_it_has_and_what_it_had_before_it_was_purged() {
     let (kit, _) = mixed(1 << 20);
     let last = kit.log.state().last.expect("there are entries");
     assert!(kit.log.holds(last));
-    assert!(!kit.log.holds(LogId { term: Term(last.term.0 + 1), ..last }), "another entry stands there");
-    assert!(!kit.log.holds(LogId { index: last.index.next(), ..last }), "behind its end");
+    assert!(!kit.log.holds(LogId { term: Term(last.term.0 + 1), ..last }), "the term at this index differs");
+    assert!(!kit.log.holds(LogId { index: last.index.next(), ..last }), "the index is past the end of the log");
     assert!(!kit.log.holds(LogId { index: RaftIndex(u64::MAX), term: Term(u64::MAX) }));
     kit.log.save_committed(id(1, 3));
-    assert_eq!(kit.log.committed(), Some(id(1, 3)), "though nothing is flushed");
+    assert_eq!(kit.log.committed(), Some(id(1, 3)), "the commit is known before a flush");
 }
 
 #[test]
@@ -300,7 +300,7 @@ fn a_file_that_cannot_be_removed_is_tried_again_and_the_log_goes_on() {
         kit.append(1, batch(seed, 1, 3000));
     }
     kit.flush();
-    // A directory in the place of the first segment's index file, which cannot be removed as a file.
+    // Replace the first segment's index file with a directory, so that removing it as a file fails.
     let index = format!("{}/{}", directory(PARTITION), kit.files(".index")[0]);
     kit.disk.remove_file(&index).expect("it is there");
     kit.disk.create_dir_all(&index).expect("the disk works");
@@ -330,7 +330,7 @@ fn a_purge_beyond_the_end_needs_a_checkpoint_and_begins_the_log_anew() {
         roll: true,
     };
     kit.journal.put_checkpoint(PARTITION, received, Box::new(|result| result.expect("the disk works")));
-    // A crash between the two: opening the log finishes the purge.
+    // Crash between storing the checkpoint and purging. Reopening the log completes the purge.
     let crashed = Kit::open(kit.disk.crash_process(), 600, false);
     assert_eq!(crashed.log.state().last, Some(id(4, 100)));
     assert_eq!(crashed.log.state().purged, Some(id(4, 100)));
@@ -369,7 +369,7 @@ fn a_record_is_found_by_its_timestamp() {
                 kit.log.offset_for_time(Timestamp(timestamp), Offset(start)..Offset(15)).expect("the disk works");
             found.map(|it| (it.offset.0, it.timestamp.0))
         };
-        assert_eq!(behind(0, 2), Some((2, 1002)), "log start lies within a batch");
+        assert_eq!(behind(0, 2), Some((2, 1002)), "the log start offset is within a batch");
         assert_eq!(behind(3001, 5), Some((5, 3002)));
         assert_eq!(behind(3002, 6), Some((9, 9000)));
         assert_eq!(behind(9000, 10), Some((10, 9001)));
@@ -407,7 +407,7 @@ fn a_flipped_bit_is_reported_and_only_its_batch_is_not_served() {
             kit.flush();
         }
         let kit = kit.stop_and_start(1 << 20);
-        // The third batch, offsets 5..9, behind the blank and two batches.
+        // Corrupt the third batch (offsets 5..9), which follows the blank entry and two batches.
         let at = 61 + stored[0].len() + stored[1].len();
         let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
         let bit = u64::try_from(if in_header { at + 7 } else { at + 100 }).expect("small");
@@ -448,7 +448,7 @@ fn cold_bytes_are_checked_before_they_are_served() {
     let at = u64::try_from(61 + stored[0].len() + 100).expect("small");
     kit.disk.flip_bit(&path, at, 1).expect("there");
     let Reading::NeedsDevice(cold) = kit.log.read(Offset(0), 99, Offset(14)).expect("there") else {
-        panic!("it would wait for the device");
+        panic!("a cold read must return NeedsDevice");
     };
     let found = kit.log.warm(cold).expect("the disk works");
     assert_eq!(found.len(), 1);
@@ -485,7 +485,7 @@ fn what_is_cut_is_kept_aside_and_reported() {
     let end = file.len().expect("a length");
     file.write_at(end, &[std::io::IoSlice::new(&[7; 100])]).expect("the disk works");
     let kit = kit.restart(1 << 20);
-    let cut = kit.recovered.cut.as_ref().expect("junk behind the end");
+    let cut = kit.recovered.cut.as_ref().expect("the garbage tail is truncated");
     assert_eq!((cut.position, cut.bytes), (end, 100));
     assert_eq!(kit.files(".cut").len(), 1);
     assert_eq!(kit.log.state().last, Some(id(2, 7)));
@@ -566,7 +566,7 @@ fn readers_are_not_in_the_way_of_a_writer() {
 }
 
 impl Kit {
-    /// A checkpoint at the first entry, so that a restart reads all others back.
+    /// Stores a checkpoint at the first entry, so that recovery scans all later entries.
     fn checkpoint_at_start(&self) {
         self.flush();
         self.checkpoint_at(0, 0, false);
@@ -580,6 +580,6 @@ fn cold_bytes_that_another_reader_has_loaded_are_checked_too() {
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
     kit.disk.set_cold(&path).expect("there");
     kit.disk.flip_bit(&path, 61 + stored[0].len() as u64 + 100, 1).expect("there");
-    kit.log.read_copy(Offset(5), 1, Offset(14)).expect("it is whole");
+    kit.log.read_copy(Offset(5), 1, Offset(14)).expect("this batch is intact");
     assert!(matches!(kit.read(2, 1 << 20, 14), Err(ReadError::Corrupt(_))));
 }

@@ -1,17 +1,18 @@
-//! The append-only log of one partition, the journal with votes and checkpoints of all partitions, and the disk below.
+//! Storage: the append-only log of each partition, the journal that holds the votes and checkpoints of all partitions, and the disk abstraction.
 //!
-//! A partition's Raft log *is* its Kafka log. Each Raft entry is one record batch, exactly as clients fetch it; a few
-//! entries of Raft's own stand between the batches. A Raft index counts entries, a Kafka offset counts records.
+//! A partition's Raft log *is* its Kafka log. Each Raft entry is one record batch, stored exactly as clients fetch it. A few Raft-internal entries are interleaved with the batches. A Raft index counts entries, while a Kafka offset counts records.
 //!
-//! - [`disk`]: the trait for file access. [`mmap`] is the real disk, [`mem_disk`] that of tests and the simulation.
-//! - [`journal`]: `raft.journal`, one for each data directory. [`wal`]: its write-ahead log, for small writes.
-//! - [`Log`]: one partition's log; [`Log::open`] recovers it. [`entry`]: its format. [`retention`]: what to delete.
-//! - [`cleaned`]: what compaction leaves of it.
+//! - [`disk`]: the trait for file access. [`mmap`] implements it on real files, and [`mem_disk`] in memory for tests and the simulation.
+//! - [`journal`]: `raft.journal`, one per data directory.
+//! - [`wal`]: the data directory's write-ahead log, used for small writes.
+//! - [`Log`]: one partition's log. [`Log::open`] recovers it, and [`entry`] defines its format.
+//! - [`retention`]: decides which segments to delete.
+//! - [`cleaned`]: the segments that log compaction produces.
 //!
 //! # Invariants
-//! - Recovery never cuts what was reported as durable. Damage to it is reported, and the bytes are kept.
-//! - Nothing in the journal names an entry that this disk has not synced.
-//! - Bytes that a reader can see never change.
+//! - Recovery never truncates data that was reported as durable. If such data is corrupt, the corruption is reported and the bytes are kept.
+//! - The journal never refers to an entry that has not been synced to this disk.
+//! - Bytes that are visible to readers never change.
 //! - Nothing here reads a clock or draws a random number, and only [`mmap`] starts threads.
 
 mod aborted_index;

@@ -1,39 +1,37 @@
 //! Names of a partition's directory and files.
 //!
-//! A segment file is named after the Raft index and the offset of its first entry, and after its *generation*,
-//! zero-padded so that names sort. A file of a higher generation supersedes the entries of lower ones from its own
-//! first index on. So a truncation creates a file, and does not change bytes that a reader may be using.
+//! A segment file is named after the Raft index and offset of its first entry, and its *generation*. The numbers are zero-padded so that the names sort correctly. A file supersedes all entries of lower generations from its own first index onward. A truncation can therefore create a new file instead of changing bytes that a reader may be using.
 
 use std::fmt;
 
 use crate::ids::{Offset, PartitionId, RaftIndex};
 
-/// The directory that holds all topics' directories.
+/// The parent directory of all topic directories.
 pub const TOPICS: &str = "topics";
 /// The suffix of a segment file.
 pub(super) const LOG: &str = ".log";
 /// The suffix of a sealed segment's index file.
 pub(super) const INDEX: &str = ".index";
-/// The suffix of the file with a sealed segment's aborted transactions.
+/// The suffix of the file that lists a sealed segment's aborted transactions.
 pub(super) const ABORTED: &str = ".aborted";
-/// The suffixes of the files that are made from a segment, and go with it.
+/// The suffixes of the index files that are derived from a segment and deleted with it.
 pub(super) const INDEXES: [&str; 2] = [INDEX, ABORTED];
-/// The suffix of a file with bytes that recovery cut off.
+/// The suffix of a file that holds bytes truncated by recovery.
 pub(super) const CUT: &str = ".cut";
 
-/// The suffix of a file with bytes that a repair took out.
+/// The suffix of a file that holds a copy of the corrupt bytes that a repair replaced.
 pub(super) const DAMAGED: &str = ".damaged";
 /// The suffix of a cleaned segment that the journal does not list.
 pub(super) const UNLISTED: &str = ".unlisted";
 
-/// A segment's name: where it begins, and its generation.
+/// The name of a segment: its first Raft index, first offset and generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentName {
     /// The Raft index of the first entry.
     pub first_index: RaftIndex,
     /// The base offset of the first entry.
     pub first_offset: Offset,
-    /// Raised by each truncation.
+    /// The generation number, which each truncation increments.
     pub generation: u32,
 }
 
@@ -44,7 +42,7 @@ impl fmt::Display for SegmentName {
 }
 
 impl SegmentName {
-    /// Reads a file name without its suffix; `None` unless [`fmt::Display`] would write exactly that.
+    /// Parses a file name without its suffix. Returns `None` unless the name is exactly in the format that [`fmt::Display`] writes.
     #[must_use]
     pub fn parse(stem: &str) -> Option<Self> {
         let mut parts = stem.split('-');
@@ -57,21 +55,21 @@ impl SegmentName {
     }
 }
 
-/// The directory of a partition's log.
+/// Returns the directory of a partition's log.
 #[must_use]
 pub fn directory(id: PartitionId) -> String {
     format!("{TOPICS}/{}/{}", id.topic, id.partition)
 }
 
-/// The name of the directory with a log's cleaned segments.
+/// The name of the subdirectory that holds a log's cleaned segments.
 pub(super) const CLEANED: &str = "cleaned";
 
-/// The directory of a partition's cleaned segments.
+/// Returns the directory of a partition's cleaned segments.
 pub(super) fn cleaned_directory(id: PartitionId) -> String {
     format!("{}/{CLEANED}", directory(id))
 }
 
-/// The directories above a log's, innermost first. Their names must be durable before anything in the log's counts.
+/// Returns the ancestors of a log's directory, innermost first. They must be synced before anything in the log's directory is considered durable.
 pub(super) fn parents(id: PartitionId) -> [String; 3] {
     [format!("{TOPICS}/{}", id.topic), TOPICS.to_owned(), String::new()]
 }

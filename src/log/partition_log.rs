@@ -1,11 +1,7 @@
-//! [`Log`], one partition's log: its fields, locks and state. Its operations are in `append`,
-//! `flush`, `read::by_offset`, `read::by_index`, `read::lookup`
-//! and `trim`.
+//! Defines [`Log`], the log of one partition, with its fields, locks and state. The operations are implemented in `append`, `flush`, `read::by_offset`, `read::by_index`, `read::lookup` and `trim`.
 //!
 //! # Locks
-//! A thread holds `writer` while it changes the log (append, reserve, roll, truncate, purge, delete), also while it
-//! writes to the file. `shared` is what readers see; a thread holds it for moments only, never while it accesses the
-//! disk. A segment's own lock may be taken under `shared`, never the other way round.
+//! A thread holds `writer` for the duration of any modification (append, reserve, roll, truncate, purge, delete), including the file writes. `shared` guards the state that readers see. It is held only briefly, and never during disk I/O. A segment's lock may be acquired while holding `shared`, but not in the opposite order.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,17 +22,17 @@ use crate::log::unflushed::Unflushed;
 use crate::protocol::batch::crc32c;
 use crate::sync::{Mutex, MutexGuard, ReadGuard, RwLock, WriteGuard, order};
 
-/// How many indexes of sealed segments a log keeps in memory.
+/// The maximum number of sealed-segment indexes that a log keeps in memory.
 const LOADED_INDEXES: usize = 4;
 
-/// The topic configs that say when a segment is rolled.
+/// The topic configs that control when a segment is rolled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// A segment is rolled before it exceeds this (Kafka: `segment.bytes`). A larger batch gets a segment to itself.
+    /// The maximum segment size (Kafka: `segment.bytes`). A batch that is larger gets its own segment.
     pub segment_bytes: u64,
-    /// A batch that is more than so many ms later than the segment's first begins a new one (Kafka: `segment.ms`).
+    /// A batch starts a new segment if its timestamp is more than this many milliseconds after the segment's first batch (Kafka: `segment.ms`).
     pub segment_ms: i64,
-    /// Up to this much is subtracted from `segment_ms`, varying by segment (Kafka: `segment.jitter.ms`).
+    /// The maximum per-segment jitter that is subtracted from `segment_ms` (Kafka: `segment.jitter.ms`).
     pub segment_jitter_ms: i64,
 }
 
@@ -47,7 +43,7 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// How much time the batches of a segment may span: `segment_ms` less its jitter.
+    /// Returns the maximum time span of the batches in a segment: `segment_ms` minus the segment's jitter.
     pub(super) fn span_ms(&self, id: PartitionId, segment: SegmentName) -> i64 {
         let (topic, partition) = (id.topic.0, id.partition.0.to_be_bytes());
         let part = crc32c(&[&topic, &partition, &segment.first_index.0.to_be_bytes()]);
@@ -56,19 +52,19 @@ impl LogConfig {
     }
 }
 
-/// How the process before this one ended.
+/// Describes how the previous process shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenAfter {
-    /// Whether it closed this log with [`Log::close_cleanly`] and wrote nothing afterwards.
+    /// Whether the previous process closed this log with [`Log::close_cleanly`] and wrote nothing afterward.
     pub clean: bool,
 }
 
-/// A log's state at one moment.
+/// A point-in-time view of a log's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogState {
-    /// The Raft cut: the last purged entry. Its bytes may still be on disk.
+    /// The last purged entry. Its bytes may still be on disk.
     pub purged: Option<LogId>,
-    /// The last entry, or the Raft cut if no entry follows it.
+    /// The last entry, or the last purged entry if the log has none after it.
     pub last: Option<LogId>,
     /// The base offset of the next entry.
     pub log_end_offset: Offset,
@@ -76,7 +72,7 @@ pub struct LogState {
     pub flushed: Option<LogId>,
 }
 
-/// Where the log ends after [`Log::append`].
+/// The end of the log after [`Log::append`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The log's last entry.
@@ -85,38 +81,38 @@ pub struct Appended {
     pub next_offset: Offset,
 }
 
-/// One segment, as retention sees it.
+/// The bounds and size of a segment, as used by retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// The index of its first entry.
+    /// The Raft index of the first entry.
     pub first_index: RaftIndex,
-    /// The index after its last entry.
+    /// The Raft index after the last entry.
     pub next_index: RaftIndex,
-    /// The base offset of its first entry.
+    /// The base offset of the first entry.
     pub base_offset: Offset,
-    /// The offset after its last entry.
+    /// The offset after the last entry.
     pub next_offset: Offset,
-    /// Its data, in bytes.
+    /// The size of the segment's data in bytes.
     pub size_bytes: u64,
-    /// Whether nothing is appended to it any more.
+    /// Whether the segment is closed for appends.
     pub sealed: bool,
 }
 
 impl SegmentInfo {
-    /// About how many bytes some of its offsets take, if all records are of one size; at least 1.
+    /// Estimates the size of an offset range in this segment, assuming that all records have the same size. Returns at least 1.
     pub(super) fn bytes_in(&self, offsets: std::ops::Range<Offset>) -> u64 {
         let (part, all) = (offsets.end.0 - offsets.start.0, self.next_offset.0 - self.base_offset.0);
         u64::try_from(i128::from(self.size_bytes) * i128::from(part) / i128::from(all.max(1))).unwrap_or(0).max(1)
     }
 }
 
-/// Has a log's damage mended. Called without any of the log's locks held; must not block.
+/// Receives corruption reports from a log and arranges repairs. Its methods are called with no log lock held, and must not block.
 pub trait DamageHandler: Send + Sync {
-    /// Called with damage that was not known before.
+    /// Called when a new corrupt range is found.
     fn found(&self, damage: &Damage);
-    /// Called when damage that was reported before is still there.
+    /// Called when previously reported corruption is still present.
     fn remains(&self);
-    /// Whether damage gets mended, so that it is worth waiting for.
+    /// Returns whether corruption will be repaired, in which case readers can wait for the repair.
     fn mends(&self) -> bool;
 }
 
@@ -128,16 +124,16 @@ pub struct Log {
     pub(super) journal: Arc<Journal>,
     writer: Mutex<Writer, order::Writer>,
     shared: RwLock<Shared, order::Log>,
-    /// Whether a write or sync has failed. Nothing is written then.
+    /// Whether a write or sync has failed. If so, the log accepts no more writes.
     pub(super) failed: Arc<AtomicBool>,
     /// Deleted segments whose files could not be removed yet, oldest first.
     pub(super) to_remove: Arc<Mutex<Vec<Arc<Segment>>>>,
     pub(super) background: Arc<BackgroundJobs>,
-    /// Whether the log has ended: it writes no more to its files or to the journal. Set under `writer` and `shared`.
+    /// Whether the log is closed and no longer writes to its files or the journal. Set while holding `writer` and `shared`.
     has_ended: AtomicBool,
-    /// Segments whose whole index was loaded, least recently loaded first.
+    /// Segments whose complete index is in memory, least recently loaded first.
     loaded: Mutex<VecDeque<Arc<Segment>>, order::Loaded>,
-    /// Is told of damage, and may have it mended.
+    /// The handler that is notified of corruption and may start a repair.
     pub(super) damage_handler: OnceLock<Box<dyn DamageHandler>>,
 }
 
@@ -145,34 +141,34 @@ pub(super) struct Writer {
     pub(super) config: LogConfig,
     /// The generation of the next segment.
     pub(in crate::log) generation: u32,
-    /// The last generation whose first file has a durable name. A new log's first file gets that with the first flush.
+    /// The latest generation whose first file has a durable directory entry. For a new log, the first flush syncs that directory entry.
     pub(super) last_durable_generation: u32,
 }
 
 pub(super) struct Shared {
-    /// Oldest first; each begins where the one before it ends.
+    /// The segments of the Raft log, oldest first. Each starts where the previous one ends.
     pub(super) segments: Vec<Arc<Segment>>,
-    /// Readers get the offsets below the cleaned end from these.
+    /// The cleaned segments, which serve all reads below the cleaned end offset.
     pub(super) cleaned: CleanedSet,
-    /// Whether the last segment takes appends. If not, the next entry begins a new segment.
+    /// Whether the last segment accepts appends. If not, the next entry starts a new segment.
     pub(super) has_active: bool,
     pub(super) purged: Option<LogId>,
     pub(in crate::log) last: Option<LogId>,
     pub(super) next_offset: Offset,
     pub(super) flushed: Option<LogId>,
-    /// The highest committed entry that the log was told of.
+    /// The highest entry that has been reported to the log as committed.
     pub(super) committed: Option<LogId>,
     pub(in crate::log) epochs: EpochTable,
     pub(super) recent: EntryCache,
     pub(super) unflushed: Unflushed,
     /// Segments that may have unsynced bytes, oldest first.
     pub(super) dirty: VecDeque<Arc<Segment>>,
-    /// How many files were created, and how many of them have durable names.
+    /// The number of segment files created. `files_created_synced` counts those whose directory entry is durable.
     pub(super) files_created: u64,
     pub(super) files_created_synced: u64,
-    /// How often the log was truncated, which voids a flush that is under way.
+    /// The number of truncations so far. A truncation invalidates any flush that is in progress.
     pub(super) truncations: u64,
-    /// The newest durable point, and the newest one that the journal was given.
+    /// The latest durable position. `marked` is the latest one that was passed to the journal.
     pub(in crate::log) durable: Option<FlushedPoint>,
     pub(super) marked: Option<FlushedPoint>,
 }
@@ -207,19 +203,19 @@ impl Log {
         }
     }
 
-    /// The partition whose log this is.
+    /// Returns the partition that this log belongs to.
     #[must_use]
     pub fn id(&self) -> PartitionId {
         self.id
     }
 
-    /// The disk that holds the log. Calls of the log that block belong in its [`Disk::offload`].
+    /// Returns the disk that stores the log. Blocking log methods should run inside its [`Disk::offload`].
     #[must_use]
     pub fn disk(&self) -> Arc<dyn Disk> {
         Arc::clone(&self.disk)
     }
 
-    /// The log's state at one moment.
+    /// Returns a point-in-time view of the log's state.
     #[must_use]
     pub fn state(&self) -> LogState {
         let shared = self.shared();
@@ -231,12 +227,12 @@ impl Log {
         }
     }
 
-    /// Gives back the memory that only a log in use needs.
+    /// Frees cached entries that an idle log does not need.
     pub fn shrink(&self) {
         self.shared_mut().recent.shrink();
     }
 
-    /// Applies new settings, from the next entry on.
+    /// Applies a new config, starting with the next entry.
     pub fn reconfigure(&self, config: LogConfig) {
         self.writer().config = config;
         if let Some(active) = self.active() {
@@ -244,10 +240,10 @@ impl Log {
         }
     }
 
-    /// Stores a checkpoint in the journal, and calls `done` after the sync. Its entry must be durable here.
+    /// Stores a checkpoint in the journal and calls `done` after the sync. The checkpoint's last entry must already be durable in this log.
     ///
     /// # Errors
-    /// [`LogError::NotFlushed`] if the entry is not durable yet; [`LogError::Closed`]. `done` is not called then.
+    /// [`LogError::NotFlushed`] if the entry is not durable yet, or [`LogError::Closed`]. In both cases `done` is not called.
     pub fn put_checkpoint(&self, checkpoint: Checkpoint, done: Done) -> Result<(), LogError> {
         let flushed = self.shared().flushed;
         if self.is_closed() {
@@ -256,10 +252,12 @@ impl Log {
         if flushed.is_none_or(|flushed| flushed.index < checkpoint.id.index) {
             return Err(LogError::NotFlushed { id: checkpoint.id, flushed });
         }
+
         if !checkpoint.roll {
             self.journal.put_checkpoint(self.id, checkpoint, done);
             return Ok(());
         }
+
         let mut bytes = 0;
         let sizes = self.segments().into_iter().map(|segment| {
             bytes += segment.size_bytes;
@@ -269,14 +267,14 @@ impl Log {
         Ok(())
     }
 
-    /// Notes that entries up to `id` are committed. The journal's next frame says so, as far as they are flushed.
+    /// Records that entries up to `id` are committed. The journal's next frame persists this, capped at the last flushed entry.
     pub fn save_committed(&self, id: LogId) {
         let mut shared = self.shared_mut();
         shared.committed = shared.committed.max(Some(id));
         self.put_committed(&shared);
     }
 
-    /// The last entry that this process or the journal knows to be committed.
+    /// Returns the last entry that this process or the journal knows to be committed.
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {
         let remembered = self.journal.group(self.id).committed;
@@ -287,7 +285,7 @@ impl Log {
         [told, remembered, purged].into_iter().flatten().max_by_key(|id| id.index)
     }
 
-    /// Whether this log has the committed entry, or had it before it was purged.
+    /// Returns whether this log contains the given committed entry, or has already purged past it.
     #[must_use]
     pub fn holds(&self, committed: LogId) -> bool {
         let is_purged = self.state().purged.is_some_and(|purged| purged.index > committed.index);
@@ -311,20 +309,19 @@ impl Log {
         self.writer.lock()
     }
 
-    /// The writer's lock, unless another thread has it.
+    /// Acquires the writer lock, or returns `None` if another thread holds it.
     pub(super) fn writer_if_free(&self) -> Option<MutexGuard<'_, Writer, order::Writer>> {
         self.writer.try_lock()
     }
 
-    /// Ends the log's use. On return no thread will write to its files or remove any: they are free for a log that is
-    /// opened anew, or for another replica. Blocks.
+    /// Closes the log. After this returns, no thread writes to or removes the log's files, so a reopened log or another replica can use them. Blocks.
     pub fn close(&self) {
         let _writer = self.writer();
         self.background.end();
         self.mark_closed();
     }
 
-    /// Does what [`Log::close`] does if no thread is using the files, and returns whether it did. Does not block.
+    /// Like [`Log::close`], but does not block. Returns `false` without closing the log if another thread is using its files.
     pub fn try_close(&self) -> bool {
         let Some(_writer) = self.writer_if_free() else { return false };
         let has_ended = self.background.end_at_once();
@@ -334,20 +331,19 @@ impl Log {
         has_ended
     }
 
-    /// Marks the log as ended. The caller holds `writer`. Flushed marks and committed indexes go to the journal under
-    /// `shared`, so none is under way on return.
+    /// Marks the log as closed. The caller must hold `writer`. Flushed marks and committed indexes are passed to the journal under `shared`, so acquiring that lock ensures that none is in flight on return.
     pub(super) fn mark_closed(&self) {
         let _shared = self.shared_mut();
         self.has_ended.store(true, Ordering::Release);
     }
 
-    /// Whether the log's use has ended.
+    /// Returns whether the log is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.has_ended.load(Ordering::Acquire)
     }
 
-    /// Returns an error if the log has ended or failed. The caller holds `writer`.
+    /// Returns an error if the log is closed or has failed. The caller must hold `writer`.
     pub(super) fn check_writable(&self, _writer: &Writer) -> Result<(), LogError> {
         if self.is_closed() { Err(LogError::Closed) } else { self.check_not_failed() }
     }
@@ -365,15 +361,16 @@ impl Log {
         shared.segments.last().filter(|_| shared.has_active).cloned()
     }
 
-    /// Loads a segment's whole index, and returns new damage. Blocks. Of too many indexes, drops the one loaded first.
+    /// Loads a segment's complete index and returns newly found corrupt ranges. If too many indexes are in memory, evicts the least recently loaded one. Blocks.
     pub(super) fn load_index(&self, segment: &Arc<Segment>) -> Result<Vec<Damage>, std::io::Error> {
         let found = segment.load_index(self.disk.as_ref())?;
         self.report_damage(&found);
+
         let mut loaded = self.loaded.lock();
         loaded.retain(|it| !Arc::ptr_eq(it, segment));
         loaded.extend((!segment.is_removed()).then(|| Arc::clone(segment)));
         while loaded.len() > LOADED_INDEXES {
-            let dropped = loaded.pop_front().expect("it was just counted");
+            let dropped = loaded.pop_front().expect("the queue is not empty");
             let mut state = dropped.lock();
             if state.sealed {
                 state.drop_index();
@@ -382,7 +379,7 @@ impl Log {
         Ok(found)
     }
 
-    /// Lets go of segments that have left the log: while a file is open or mapped, its space is not free.
+    /// Drops references to segments that were removed from the log. A file's disk space is not freed while it is open or mapped.
     pub(super) fn unload(&self, gone: &[Arc<Segment>]) {
         gone.iter().for_each(|segment| segment.lock().removed = true);
         self.loaded.lock().retain(|loaded| !loaded.is_removed());
@@ -391,13 +388,13 @@ impl Log {
     /// Writes a sealed segment's index file in the background.
     pub(super) fn write_index_later(&self, segment: &Arc<Segment>) {
         let (disk, segment) = (Arc::clone(&self.disk), Arc::clone(segment));
-        // An error does no harm: the file is a cache.
+        // Errors are ignored, because the index file is only a cache.
         self.background.later(&self.disk, move || drop(segment.write_index(disk.as_ref())));
     }
 }
 
 impl Shared {
-    /// The state of a log that never had an entry.
+    /// Returns the state of a log that has never had an entry.
     pub(super) fn empty() -> Self {
         Self {
             segments: Vec::new(),
@@ -420,7 +417,7 @@ impl Shared {
         }
     }
 
-    /// Makes a new segment the one that takes appends.
+    /// Adds a new segment and makes it the active segment.
     pub(super) fn activate(&mut self, segment: &Arc<Segment>) {
         self.segments.push(Arc::clone(segment));
         self.has_active = true;
@@ -428,7 +425,7 @@ impl Shared {
         self.unflushed.clear();
     }
 
-    /// The next entry's index; `None` if the log never had an entry.
+    /// Returns the index of the next entry, or `None` if the log has never had an entry.
     pub(super) fn next_index(&self) -> Option<RaftIndex> {
         self.last.map(|last| last.index.next())
     }
@@ -437,14 +434,13 @@ impl Shared {
         self.last.map_or(Term(0), |last| last.term)
     }
 
-    /// The segment that holds the entry with this index.
+    /// Returns the segment that contains the entry at `index`.
     pub(super) fn segment_of_index(&self, index: RaftIndex) -> Option<&Arc<Segment>> {
         let after = self.segments.partition_point(|segment| segment.name.first_index <= index);
         self.segments.get(after.checked_sub(1)?)
     }
 
-    /// The segments that hold this offset and those behind it: cleaned ones up to the cleaned end, then Raft's, the
-    /// first of which may begin earlier.
+    /// Returns the segment that contains `offset` and all later segments. Cleaned segments come first, up to the cleaned end offset. They are followed by the Raft log segments, the first of which may start below the cleaned end offset.
     pub(super) fn readable_from(&self, offset: Offset) -> impl Iterator<Item = &Arc<Segment>> {
         let (cleaned, end) = (&self.cleaned.segments, self.cleaned.state.end);
         let holding = |segments: &[Arc<Segment>], offset: Offset, end: Offset| match offset < end {
@@ -455,13 +451,13 @@ impl Shared {
         cleaned[holding(cleaned, offset, end)..].iter().chain(dirty)
     }
 
-    /// The first offset that can be read.
+    /// Returns the first readable offset.
     pub(super) fn first_offset(&self) -> Offset {
         let dirty = self.segments.first().map_or(self.next_offset, |segment| segment.name.first_offset);
         self.cleaned.segments.first().map_or(dirty.max(self.cleaned.state.end), |segment| segment.name.first_offset)
     }
 
-    /// The first index that can be read.
+    /// Returns the first readable Raft index.
     pub(super) fn first_index(&self) -> RaftIndex {
         let kept = self
             .segments
@@ -470,7 +466,7 @@ impl Shared {
         self.purged.map_or(kept, |purged| kept.max(purged.index.next()))
     }
 
-    /// The id of the entry before `index`, or the Raft cut if it is purged; `None` if its term is not known.
+    /// Returns the id of the entry before `index`, or the last purged id if that entry is purged. Returns `None` if the entry's term is unknown.
     pub(super) fn id_before(&self, index: RaftIndex) -> Option<LogId> {
         let before = RaftIndex(index.0.checked_sub(1)?);
         if self.purged.is_some_and(|purged| purged.index >= before) {
@@ -479,7 +475,7 @@ impl Shared {
         self.epochs.term_at(before).map(|term| LogId { term, index: before })
     }
 
-    /// The name of a segment that begins with the next entry.
+    /// Returns the name for a new segment that starts with the next entry.
     pub(super) fn next_name(&self, first: RaftIndex, generation: u32) -> SegmentName {
         SegmentName { first_index: first, first_offset: self.next_offset, generation }
     }

@@ -1,4 +1,4 @@
-//! Copies of a file's bytes in buffers that are used again, for readers that look at them: TLS has to.
+//! Copies file data into pooled buffers, for readers that must access the bytes in user space, such as TLS connections.
 
 use std::io;
 use std::sync::LazyLock;
@@ -10,11 +10,11 @@ use super::disk::DiskFile;
 use crate::sync::Mutex;
 
 const BUFFER_BYTES: usize = 128 << 10;
-/// Less than this gets memory of its own size.
+/// Reads smaller than this get an exactly sized allocation instead of a pooled buffer.
 const SMALL_BYTES: usize = BUFFER_BYTES / 2;
-/// Buffers that are kept for later.
+/// The maximum number of free buffers kept for reuse.
 const FREE_MAX: usize = 128;
-/// With more than this in use, answers are made small: their clients read slowly.
+/// When more than this many bytes are in use, clients are reading slowly, so responses are made smaller.
 const USED_BYTES_MAX: usize = 256 << 20;
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
@@ -24,7 +24,7 @@ static USED_BYTES: AtomicUsize = AtomicUsize::new(0);
 struct Buffer(Vec<u8>);
 
 impl Buffer {
-    /// A buffer of at least `len` bytes.
+    /// Returns a buffer of at least `len` bytes.
     fn take(len: usize) -> Self {
         let size = if len < SMALL_BYTES { len } else { BUFFER_BYTES };
         USED_BYTES.fetch_add(size, Relaxed);
@@ -51,13 +51,13 @@ impl Drop for Buffer {
     }
 }
 
-/// How many bytes one answer should copy now.
+/// Returns the maximum number of bytes that one response should copy, given the current memory usage.
 #[must_use]
 pub fn answer_bytes_max() -> usize {
     if USED_BYTES.load(Relaxed) > USED_BYTES_MAX { SMALL_BYTES } else { ANSWER_BYTES_MAX }
 }
 
-/// Adds a copy of `len` bytes from `pos` to `slices`. A slice shows only what was read into it.
+/// Copies `len` bytes at `pos` into buffers and appends them to `slices`. A slice never exposes stale bytes of a reused buffer.
 pub(super) fn copy(file: &dyn DiskFile, mut pos: u64, mut len: usize, slices: &mut Vec<Bytes>) -> io::Result<()> {
     while len > 0 {
         let part = len.min(BUFFER_BYTES);

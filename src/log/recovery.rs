@@ -1,11 +1,8 @@
-//! Opening a log: which bytes of its files count, which are damaged, and which are cut off.
+//! Opens and recovers a log, determining which bytes of its files are valid, which are corrupt, and which are truncated.
 //!
-//! The journal knows up to where the files were durable (marks, checkpoints). A bad entry below that point is damage:
-//! it is reported, never cut, and the rest stays usable. Above it, unsynced sectors may have reached the device in any
-//! order: the log ends at the first bad entry, whatever follows.
+//! The journal's flushed marks and checkpoints record how far the files were durable. An invalid entry below that position is corruption: it is reported but never truncated, and the rest of the log stays usable. Above that position, unsynced sectors may have reached the disk in any order, so the log ends at the first invalid entry, even if valid entries follow.
 //!
-//! After anything but a clean stop, files are first synced and dropped from the page cache, so that reads show what the
-//! device holds. All of it, names too, is durable before the log opens: Raft takes the recovered end as flushed.
+//! After an unclean shutdown, the files are first synced and evicted from the page cache, so that reads return what is actually on disk. All data and directory entries are durable before the log opens, because Raft treats every recovered entry as flushed.
 
 pub(super) mod files;
 pub(super) mod scan;
@@ -31,44 +28,43 @@ use super::recovery::scan::{Scan, ScanResult, Scanned, Start, superseded_end};
 use super::segment::{DamagedRange, Segment, State, path};
 use crate::ids::{LogId, Offset, PartitionId, RaftIndex};
 
-/// What was found when a log was opened.
+/// The outcome of recovering a log when it is opened.
 #[derive(Debug, Default)]
 pub struct Recovered {
-    /// The newest checkpoint at or below the log's end: the machine starts from its state.
+    /// The latest checkpoint at or before the end of the log. The state machine is restored from it.
     pub checkpoint: Option<Checkpoint>,
-    /// An entry known to be committed, at or below the log's end.
+    /// An entry that is known to be committed, at or before the end of the log.
     pub committed: Option<LogId>,
-    /// What was cut off, if anything was.
+    /// The tail that recovery truncated, if any.
     pub cut: Option<CutReport>,
-    /// What cannot be read of the part that was read back. Reads may find more later.
+    /// The corrupt ranges in the part of the log that recovery scanned. Later reads may find more.
     pub damage: Vec<Damage>,
-    /// Whether durable entries are missing at the log's end: this replica must not vote as if it had them.
+    /// Whether durable entries are missing from the end of the log. If so, this replica must not vote as if its log were complete.
     pub forgotten: bool,
-    /// Bytes that were read back.
+    /// The number of bytes that recovery scanned.
     pub read_bytes: u64,
 }
 
-/// What recovery cut off a log's end. Nothing of it was durable, unless the log has forgotten entries.
+/// Describes the tail that recovery truncated from a log. None of it was durable, unless the log has lost acknowledged entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CutReport {
-    /// The file.
+    /// The path of the truncated file.
     pub path: String,
-    /// Where the file ends now.
+    /// The new length of the file.
     pub position: u64,
-    /// How many bytes were cut: those behind the end, up to the last that is not zero, and those of later files.
+    /// The number of bytes removed: the file's tail up to its last non-zero byte, plus all later files.
     pub bytes: u64,
-    /// Why reading stopped.
+    /// The validation failure at which the scan stopped.
     pub fault: Fault,
-    /// Where the bytes are kept, unless there was no space.
+    /// The path of the file that preserves the removed bytes, or `None` if there was no space for it.
     pub kept_as: Option<String>,
 }
 
 impl Log {
-    /// Opens a partition's log, or creates it. Its directory is durable on return. Blocks.
+    /// Opens or creates a partition's log. The log's directory is durable on return. Blocks.
     ///
     /// # Errors
-    /// [`LogError::PurgeWithoutCheckpoint`] if the log was purged beyond its end and no checkpoint says what follows;
-    /// errors of the disk.
+    /// [`LogError::PurgeWithoutCheckpoint`] if the log was purged past its end and there is no checkpoint to continue from, or a disk error.
     pub fn open(
         disk: Arc<dyn Disk>,
         journal: Arc<Journal>,
@@ -88,16 +84,17 @@ impl Log {
         }
         journal.parents().sync(disk.as_ref(), id, how.clean)?;
         if existed && !how.clean {
-            // Before files are removed because another one supersedes them: after kill -9 that one's name may be in the
-            // page cache only.
+            // Sync the directory before removing superseded files. After kill -9, the directory entry of the superseding file may exist only in the page cache.
             disk.sync_dir(&dir).map_err(LogError::Sync)?;
         }
+
         journal.begin_group(id);
         let mut group = journal.group(id);
         if let Some(cut) = group.cut().filter(|cut| group.purged != Some(*cut)) {
             group.purged = Some(cut);
             journal.put_purged(id, cut);
         }
+
         let files = Files::open(disk.as_ref(), &dir, group.purged)?;
         let has_raft_start = files.live.first().is_none_or(|first| match group.purged {
             Some(purged) => first.name.first_index <= purged.index.next(),
@@ -107,9 +104,9 @@ impl Log {
             Some(manifest) => CleanedSet::open(disk.as_ref(), &cleaned_directory(id), &manifest, has_raft_start)?,
             None => CleanedSet::default(),
         };
+
         let (log, mut recovered) = Recovery { disk, journal, id, dir, config, clean: how.clean, group }.run(files)?;
-        // A copy was swapped in, and its snapshot was not installed. Were this log to go on without its group's
-        // majority, it would give out offsets that the copy hides.
+        // If the cleaned segments end past the log, they were copied from another replica but the matching snapshot was never installed. Without the group's majority, this log would then assign offsets that the copied segments hide.
         recovered.forgotten |= cleaned.state.end > log.state().log_end_offset;
         log.shared_mut().cleaned = cleaned;
         Ok((log, recovered))
@@ -131,22 +128,23 @@ impl Recovery {
         let durable = files.durable(&self.group);
         let marks = self.group.mark.into_iter().chain(self.group.checkpoint().and_then(Checkpoint::mark));
         let marks: Vec<FlushedPoint> = marks.filter(|mark| files.durable_by(mark) == Some(mark.id.index)).collect();
-        // Old files go before this recovery adds its own: the names do not say which are older.
+        // Prune old `.cut` files before this recovery adds its own, because their names do not reveal their age.
         prune_cuts(self.disk.as_ref(), &self.dir)?;
         let headless = self.put_unsynced_aside(&mut files, durable.is_some())?;
         self.stand_in_for_first(&mut files, durable)?;
+
         let (start, lost) = self.start(&files);
         let first = start.file;
         let mut names_changed = false;
         if !self.clean {
             names_changed = files.remove_indexes(self.disk.as_ref(), &self.dir, first)?;
             for file in &files.live[first..] {
-                // Sync first: what is in the page cache only would be lost at the next power cut, even if acknowledged
-                // by then.
+                // Sync before evicting. Data that exists only in the page cache could otherwise be acknowledged and then lost in the next power failure.
                 file.file.sync().map_err(LogError::Sync)?;
                 file.file.evict()?;
             }
         }
+
         let scan = Scan { files: &files, durable, marks, terms: None, epochs: EpochTable::default(), last: None };
         let outcome = scan.run(start)?;
         let mut recovered =
@@ -155,10 +153,10 @@ impl Recovery {
         if let Some(reset) = self.reset(&outcome, &recovered)? {
             return Ok(self.begin_anew(files, &reset, recovered));
         }
+
         let known = self.group.mark.is_some() || self.group.purged.is_some() || !self.group.checkpoints.is_empty();
         if outcome.last.is_none() && outcome.files.len() == files.live.len() && !known {
-            // No entry ever became durable: remove the file, so that its name does not decide the first index. If the
-            // journal knows of durable entries, these were truncated, and the file that supersedes them stays.
+            // No entry ever became durable, so remove the file to keep its name from determining the first index. If the journal does know of durable entries, they were truncated, and the file that supersedes them must stay.
             files.clear(self.disk.as_ref(), &self.dir)?;
         }
         if names_changed || files.changed || recovered.cut.is_some() {
@@ -167,9 +165,7 @@ impl Recovery {
         self.finish(files, first, outcome, recovered)
     }
 
-    /// Puts aside what a power cut left of a log whose first file was not synced: files that begin neither at index 0
-    /// nor behind the raft cut, though nothing was ever known to be durable. Flushes sync the oldest file first, so
-    /// nothing in them was acknowledged.
+    /// Sets aside the files that remain after a power failure lost a log's unsynced first file. This is the case if the log has no purge point or known durable entry, and its files do not start at index 0. Flushes sync the oldest file first, so nothing in the remaining files was acknowledged.
     fn put_unsynced_aside(&self, files: &mut Files, has_durable: bool) -> Result<Option<CutReport>, LogError> {
         let Some(name) = files.live.first().map(|file| file.name) else { return Ok(None) };
         let known = has_durable || self.group.purged.is_some() || !self.group.checkpoints.is_empty();
@@ -182,8 +178,7 @@ impl Recovery {
         Ok(Some(CutReport { path: path(&self.dir, name, LOG), position: 0, bytes, fault: Fault::Missing, kept_as }))
     }
 
-    /// Puts an empty file where the log began, if its first files are gone although they were durable. Their entries
-    /// are then missing behind a file, as elsewhere in a log: the rest is served, and they can be mended or repaired.
+    /// Creates an empty placeholder file at the start of the log if its first files were durable but are missing. Their entries then count as missing from that file, like any other corrupt range: the rest of the log is served, and the entries can be repaired online or offline.
     fn stand_in_for_first(&self, files: &mut Files, durable: Option<RaftIndex>) -> Result<(), LogError> {
         let Some(kept) = files.live.first().map(|file| file.name) else { return Ok(()) };
         let cut = self.group.purged;
@@ -191,6 +186,7 @@ impl Recovery {
         if kept.first_index <= first_index || durable.is_none_or(|durable| durable < first_index) {
             return Ok(());
         }
+
         let first_offset = match cut {
             Some(cut) => self.group.checkpoints.iter().find(|it| it.id == cut).map(|it| it.next_offset),
             None => Some(Offset(0)),
@@ -200,8 +196,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Where reading begins: at the checkpoint if its place exists, otherwise at the log's first byte. Also whether the
-    /// checkpoint's place is gone.
+    /// Returns where the recovery scan starts: at the checkpoint if its file position still exists, otherwise at the start of the log. The flag is `true` if the checkpoint's file position is missing.
     fn start(&self, files: &Files) -> (Start, bool) {
         let from_first = |last, epochs| {
             let at = files.live.first().map(|file| Point::start_of(file.name)).unwrap_or_default();
@@ -212,6 +207,7 @@ impl Recovery {
             let start = from_first(None, EpochTable::default());
             return (Start { last: purged(&start), ..start }, false);
         };
+
         let epochs = EpochTable::new(checkpoint.epochs.clone()).unwrap_or_default();
         let at = Point { pos: 0, index: checkpoint.id.index.next(), offset: checkpoint.next_offset };
         let begins = |file: &LiveFile| file.name.first_index == at.index && file.name.first_offset == at.offset;
@@ -226,11 +222,12 @@ impl Recovery {
             let at = Point { pos: place.position, ..at };
             return (Start { file, at, last: Some(checkpoint.id), epochs }, false);
         }
+
         let start = from_first(None, EpochTable::default());
         (Start { last: purged(&start), ..start }, checkpoint.place.is_some())
     }
 
-    /// Cuts off what lies behind the log's end, and keeps a copy.
+    /// Truncates everything past the recovered end of the log, and saves a copy of the removed bytes.
     fn cut(&self, files: &mut Files, first: usize, outcome: &ScanResult) -> Result<Option<CutReport>, LogError> {
         let disk = self.disk.as_ref();
         let ends = first + outcome.files.len();
@@ -240,7 +237,7 @@ impl Recovery {
             if file.len <= end {
                 continue;
             }
-            // No copy for other files: their rest is superseded by the next file, and was never committed.
+            // Only the last file's tail is saved. The tail of an earlier file is superseded by the next file and was never committed.
             if let (Some(fault), true) = (outcome.cut, first + number + 1 == ends) {
                 let (bytes, kept_as) = file.copy_tail(disk, &self.dir, end)?;
                 if bytes > 0 {
@@ -251,6 +248,7 @@ impl Recovery {
             file.file.set_len(end)?;
             file.file.sync().map_err(LogError::Sync)?;
         }
+
         if let (Some(fault), true) = (outcome.cut, ends < files.live.len()) {
             let name = files.live[ends].name;
             let behind = files.put_aside(disk, &self.dir, ends)?;
@@ -267,7 +265,7 @@ impl Recovery {
         Ok(report)
     }
 
-    /// The checkpoint behind which the log begins anew, if a snapshot or a purge went beyond the log's end.
+    /// Returns the checkpoint to reset the log to, if a snapshot or purge went past the end of the log.
     fn reset(&self, outcome: &ScanResult, recovered: &Recovered) -> Result<Option<Checkpoint>, LogError> {
         let end = outcome.last;
         if let Some(received) = self.group.checkpoint().filter(|it| it.place.is_none())
@@ -285,12 +283,12 @@ impl Recovery {
         }
     }
 
-    /// Begins the log anew behind a checkpoint. The old files stay until the journal has the cut and a new mark:
-    /// without them, the old mark would mean that entries are forgotten.
+    /// Resets the log to start after a checkpoint. The old files are kept until the journal has recorded the purge and a new flushed mark. Otherwise the next recovery would see the old mark and conclude that durable entries were lost.
     fn begin_anew(self, files: Files, at: &Checkpoint, recovered: Recovered) -> (Log, Recovered) {
         let generation = files.generation + 1;
         self.journal.put_purged(self.id, at.id);
         self.journal.put_mark(self.id, FlushedPoint::beginning(at, generation));
+
         let shared = Shared {
             purged: Some(at.id),
             last: Some(at.id),
@@ -302,6 +300,7 @@ impl Recovery {
         let checkpoint = Some(at.clone());
         let writer = Writer { config: self.config, generation, last_durable_generation: files.generation };
         let committed = self.group.committed.filter(|it| it.index <= at.id.index);
+
         let gone =
             |file: LiveFile| Segment::new(&self.dir, file.name, file.file, State::at(Point::start_of(file.name)));
         let gone: Vec<_> = files.live.into_iter().map(gone).collect();
@@ -324,6 +323,7 @@ impl Recovery {
             let place = FilePosition { segment: segment.name, position: segment.lock().end.pos };
             FlushedPoint { id, next_offset, place }
         });
+
         recovered.damage = damage_of(&segments);
         let known = self.group.mark.is_some() || !self.group.checkpoints.is_empty();
         let first = self.group.purged.map(|cut| cut.index.next()).or(known.then_some(RaftIndex(0)));
@@ -335,19 +335,21 @@ impl Recovery {
                 .damage
                 .insert(0, kept.damage(DamagedRange { from: Point { index: first, ..to }, to, fault: Fault::Missing }));
         }
+
         recovered.committed =
             self.group.committed.map(|it| last.map_or(it, |last| last.min(it))).filter(|_| last.is_some());
         let at_or_below = |it: &&Checkpoint| last.is_some_and(|last| it.id.index <= last.index);
         recovered.checkpoint = self.group.checkpoints.iter().rev().find(at_or_below).cloned();
+
         if let (Some(active), Some(_), Some(file)) = (segments.last(), last, files.live.last()) {
             let end = active.lock().end.pos;
-            // Space for what Raft appends without asking is left from the last process, unless it was cut off with the
-            // tail. Most logs are idle, and need no more.
+            // The slack space for entries that Raft appends without a reservation is still allocated from the previous run, unless it was truncated with the tail. Most logs are idle and need no more than that.
             if file.len > end {
                 let allocated = allocate_slack(active.file.as_ref(), end)?;
                 active.lock().allocated = allocated;
             }
         }
+
         let changed = files.changed || recovered.cut.is_some();
         let shared = Shared {
             has_active: !segments.is_empty(),
@@ -378,10 +380,10 @@ impl Recovery {
         for (number, file) in files.live.iter().enumerate() {
             let next = files.live.get(number + 1).map(|next| Point::start_of(next.name));
             let mut state = if number >= first {
-                let scanned = scanned.next().expect("each file from the first on was read, or was put aside");
+                let scanned = scanned.next().expect("every file from `first` on was scanned or set aside");
                 state_of(scanned)
             } else {
-                let next = next.expect("files before the last have one behind them");
+                let next = next.expect("a file before `first` has a successor");
                 let (end, bad) = match file.superseded_from {
                     Some(_) => superseded_end(file, next)?,
                     None => {

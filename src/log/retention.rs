@@ -1,29 +1,27 @@
-//! Retention: decides from a log's segments and the topic's settings where the log is to start.
+//! Computes the log start offset that retention requires, from a log's segments and the topic's configs.
 //!
-//! As in Kafka, whole segments are deleted, oldest first, and never past the high watermark. By time, a segment goes
-//! when its newest record is older than the setting. By size, it goes while those behind it still hold as much as the
-//! setting.
+//! As in Kafka, retention deletes whole segments, oldest first, and never past the high watermark. Time-based retention deletes a segment when its newest record has expired. Size-based retention deletes a segment if the remaining segments are still at least as large as the limit.
 
 use std::fmt;
 
 use super::partition_log::SegmentInfo;
 use crate::ids::Offset;
 
-/// A log start that retention asks for.
+/// A new log start offset required by retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewLogStart {
-    /// Where the log is to start.
+    /// The new log start offset.
     pub log_start: Offset,
-    /// The rules that ask for it.
+    /// The retention rules that caused the change.
     pub by: RetentionRules,
 }
 
-/// The rules by which records are deleted, displayed as the names of the topic's configs.
+/// The retention rules that caused records to be deleted. Displayed as the names of the corresponding topic configs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionRules {
-    /// The log is larger than it may be.
+    /// The log exceeds `retention.bytes`.
     pub size: bool,
-    /// The records are older than they may be.
+    /// The records are older than `retention.ms`.
     pub time: bool,
 }
 
@@ -38,13 +36,12 @@ impl fmt::Display for RetentionRules {
     }
 }
 
-/// Returns the log start that retention asks for, if it is above the present one. `bytes` is the topic's limit by size,
-/// if it has one. `is_old` says whether all records of a segment are past their time; it is called only where that
-/// matters. The result may lie in the active segment, if that is old or the limit is 0: [`super::Log::roll`] it, so that
-/// it can be deleted.
+/// Returns the log start offset that retention requires, if it is higher than the current one.
+///
+/// `bytes` is the topic's size limit, if any. `is_old` returns whether all records of a segment have expired, and is called only when needed. The result may be in the active segment if that segment has expired or the limit is 0. In that case, call [`super::Log::roll`] so that the segment can be deleted.
 ///
 /// # Errors
-/// Those of `is_old`.
+/// Returns any error from `is_old`.
 pub fn new_log_start<E>(
     segments: &[SegmentInfo],
     log_start: Offset,
@@ -52,12 +49,12 @@ pub fn new_log_start<E>(
     bytes: Option<u64>,
     mut is_old: impl FnMut(&SegmentInfo) -> Result<bool, E>,
 ) -> Result<Option<NewLogStart>, E> {
-    // Even with a write in flight: a busy log would never be emptied otherwise.
+    // Advance to the high watermark even if a write is in flight. Otherwise a busy log would never be emptied.
     if bytes == Some(0) {
         let by = RetentionRules { size: true, time: false };
         return Ok((high_watermark > log_start).then_some(NewLogStart { log_start: high_watermark, by }));
     }
-    // For clients, everything below log start is deleted already.
+    // Ignore segments below the log start offset, which clients already see as deleted.
     let counted = segments.iter().filter(|segment| segment.next_offset > log_start);
     let mut size: u64 = counted.clone().map(|segment| segment.size_bytes).sum();
     let (mut start, mut by) = (log_start, RetentionRules::default());
@@ -125,8 +122,8 @@ mod tests {
     fn segments_whose_newest_record_is_too_old_go() {
         assert_eq!(start(0, None, 0, 400), None);
         assert_eq!(start(1, None, 0, 400), Some(100));
-        assert_eq!(start(4, None, 0, 400), Some(400), "the active one too");
-        assert_eq!(start(4, None, 0, 399), Some(300), "but nothing that is not committed");
+        assert_eq!(start(4, None, 0, 400), Some(400), "the active segment expires too");
+        assert_eq!(start(4, None, 0, 399), Some(300), "uncommitted records are not deleted");
         assert_eq!(start(1, None, 150, 400), None);
         assert_eq!(start(2, None, 100, 400), Some(200));
     }
@@ -136,9 +133,9 @@ mod tests {
         assert_eq!(start(0, Some(4000), 0, 400), None);
         assert_eq!(start(0, Some(3001), 0, 400), None);
         assert_eq!(start(0, Some(3000), 0, 400), Some(100));
-        assert_eq!(start(0, Some(0), 0, 400), Some(400), "a limit of 0 takes the active segment too");
-        assert_eq!(start(0, Some(0), 0, 390), Some(390), "also while a write is in flight");
+        assert_eq!(start(0, Some(0), 0, 400), Some(400), "a limit of 0 also deletes the active segment");
+        assert_eq!(start(0, Some(0), 0, 390), Some(390), "a limit of 0 applies while a write is in flight");
         assert_eq!(start(0, Some(1), 0, 400), Some(300));
-        assert_eq!(start(0, Some(1000), 250, 400), Some(300), "what log start has passed is not counted");
+        assert_eq!(start(0, Some(1000), 250, 400), Some(300), "segments below the log start offset are not counted");
     }
 }

@@ -1,8 +1,8 @@
-//! One segment: its file, what readers see of it, its index, and which of its bytes are checked.
+//! A log segment: its file, its visible end, its index, and the record of which bytes have been verified.
 //!
 //! # Invariants
-//! - Bytes before `end` never change while the segment is in a log's list, except damaged ones that are mended.
-//! - The state's lock is held for moments only, never while reading or writing the file.
+//! - Bytes before `end` never change while the segment belongs to a log, except when corrupt bytes are repaired.
+//! - The state lock is held only briefly, and never during file I/O.
 
 mod check;
 pub(super) mod checked_chunks;
@@ -26,52 +26,52 @@ use crate::protocol::batch::BatchHeader;
 use crate::sync::{Mutex, MutexGuard, order};
 use checked_chunks::{CheckedChunks, chunks};
 
-/// How many entries are read to find a segment's first batch, before the index is loaded instead.
+/// The maximum number of entries to scan for a segment's first batch before falling back to loading the index.
 const ENTRIES_BEFORE_FIRST_BATCH: usize = 64;
 
 pub(super) struct Segment {
     pub(in crate::log) name: SegmentName,
     dir: String,
     pub(in crate::log) file: Arc<dyn DiskFile>,
-    /// What the journal says of it, if it is a cleaned segment.
+    /// The segment's entry in the journal's manifest, if this is a cleaned segment.
     pub(in crate::log) cleaned: Option<Box<CleanedFile>>,
     state: Mutex<State, order::Segment>,
 }
 
-/// What changes of a segment.
+/// The mutable state of a segment.
 pub(super) struct State {
-    /// Where the data that readers see ends.
+    /// The end of the data that is visible to readers.
     pub(in crate::log) end: Point,
-    /// Whether nothing will be appended any more.
+    /// Whether the segment is closed for appends.
     pub(super) sealed: bool,
-    /// `None` if not needed yet. It may cover the later part only.
+    /// The sparse index, or `None` if it is not loaded. It may cover only the tail of the segment.
     pub(super) index: Option<Index>,
-    /// The aborted transactions, as far as readers have needed them.
+    /// The index of aborted transactions, built only as far as readers have needed it.
     pub(super) aborted: Option<Box<AbortedIndex>>,
     pub(super) checked: CheckedChunks,
-    /// Damaged parts, by position; they do not overlap.
+    /// The corrupt ranges, sorted by position. They do not overlap.
     bad: Vec<DamagedRange>,
-    /// How many bytes are known to be durable.
+    /// The number of bytes known to be durable.
     pub(super) synced: u64,
-    /// How many bytes space has been allocated for.
+    /// The number of bytes of disk space allocated for the file.
     pub(super) allocated: u64,
-    /// The segment is rolled before it grows past this.
+    /// The size limit in bytes. The segment is rolled before it grows past this size.
     pub(super) limit: u64,
-    /// The highest timestamp of the first batch, once it was looked up in the file.
+    /// The max timestamp of the first batch, cached after it is read from the file.
     first_timestamp: Option<Timestamp>,
-    /// The highest timestamp, kept when a sealed segment's index is dropped.
+    /// The segment's max timestamp, cached when a sealed segment's index is unloaded.
     max_timestamp: Option<Timestamp>,
-    /// Whether a batch has no timestamp, once that was looked up in the file.
+    /// Whether any batch lacks a timestamp, cached after the file is scanned.
     has_untimed: Option<bool>,
-    /// When `Log::roll_due` was first asked, if the first batch has no timestamp.
+    /// The time of the first `Log::roll_due` call. Set only if the first batch has no timestamp.
     pub(super) first_age_check: Option<Timestamp>,
-    /// Whether the file is, or is about to be, removed. Its index is not written then.
+    /// Whether the segment file is removed or about to be removed. If so, its index file is not written.
     pub(super) removed: bool,
-    /// How often damage was narrowed down or mended: what a thread read before is out of date.
+    /// Incremented whenever a corrupt range is narrowed or repaired, so that a thread can detect that its earlier reads are stale.
     mended: u64,
 }
 
-/// A damaged part of a segment.
+/// A corrupt range of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DamagedRange {
     pub(in crate::log) from: Point,
@@ -92,7 +92,7 @@ impl DamagedRange {
     }
 }
 
-/// Where a walk over headers begins and ends.
+/// The start and end of a scan over entry headers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seek {
     pub(in crate::log) from: Point,
@@ -119,7 +119,7 @@ impl Segment {
         Arc::new(Self { name: listed.name, dir: dir.to_owned(), file, cleaned: Some(Box::new(listed)), state })
     }
 
-    /// Creates an empty segment, with space for `allocate` bytes.
+    /// Creates an empty segment and preallocates `allocate` bytes.
     pub(super) fn create(
         disk: &dyn Disk,
         dir: &str,
@@ -132,11 +132,11 @@ impl Segment {
         if allocate > 0
             && let Err(error) = file.allocate(0, allocate)
         {
-            // Best effort. If it fails, recovery takes the empty file for the log's last segment, which is harmless,
-            // but the next attempt to create it fails.
+            // The removal is best effort. A leftover empty file is harmless to recovery, which treats it as the log's last segment, but it makes the next attempt to create this segment fail.
             drop(disk.remove_file(&path));
             return Err(error);
         }
+
         let mut state = State::at(Point::start_of(name));
         (state.allocated, state.limit) = (allocate, limit);
         state.index = Some(Index::new(state.end));
@@ -155,12 +155,12 @@ impl Segment {
         bad.in_file(&self.dir, self.name)
     }
 
-    /// The damage if the data ends before entries that should be there.
+    /// Returns the corrupt range to report when the entries between `from` and `to` are missing from the file.
     pub(super) fn missing(&self, from: Point, to: Point) -> Damage {
         self.damage(DamagedRange { from, to, fault: Fault::Missing })
     }
 
-    /// Loads the whole index, from its file if that is good, from the headers otherwise. Returns new damage. Blocks.
+    /// Loads the complete index from the index file, or rebuilds it from the entry headers if the file is missing or invalid. Returns newly found corrupt ranges. Blocks.
     pub(super) fn load_index(&self, disk: &dyn Disk) -> io::Result<Vec<Damage>> {
         let start = Point::start_of(self.name);
         let (upto, partial, mended) = {
@@ -171,9 +171,11 @@ impl Segment {
                 None => (state.end, false, state.mended),
             }
         };
+
         let from_file = self.read_index_file(disk, INDEX)?.and_then(|bytes| Index::decode(self.name, bytes).ok());
         let from_file = from_file.filter(|(_, end)| end.pos <= upto.pos);
         let (mut index, mut at) = from_file.unwrap_or_else(|| (Index::new(start), start));
+
         let mut found = Vec::new();
         let mut walker = self.headers(upto.pos);
         while at.pos < upto.pos {
@@ -198,12 +200,13 @@ impl Segment {
         if at != upto {
             found.push(DamagedRange { from: at, to: upto, fault: Fault::Missing });
         }
+
         let mut state = self.lock();
         if state.mended != mended {
             return Ok(Vec::new());
         }
         found.retain(|bad| state.add_bad(*bad));
-        // Keeps the index, unless the segment was truncated or another thread has loaded it meanwhile.
+        // Install the index, unless the segment was truncated or another thread loaded the index in the meantime.
         if partial {
             if let Some(later) = state.index.take_if(|later| later.from() == upto) {
                 state.index = Some(later.behind(index));
@@ -214,8 +217,7 @@ impl Segment {
         Ok(found.into_iter().map(|bad| self.damage(bad)).collect())
     }
 
-    /// The highest timestamp of the first batch that has one, or -1. Blocks for a moment: that batch is nearly always
-    /// at the file's beginning.
+    /// Returns the max timestamp of the first batch that has a timestamp, or -1. Blocks only briefly, because that batch is almost always at the start of the file.
     pub(super) fn first_timestamp(&self, load: impl FnOnce() -> io::Result<()>) -> io::Result<Timestamp> {
         let (known, end) = {
             let state = self.lock();
@@ -224,6 +226,7 @@ impl Segment {
         if let Some(known) = known {
             return Ok(known);
         }
+
         let mut walker = self.headers(end.pos);
         let mut at = Point::start_of(self.name);
         for _ in 0..ENTRIES_BEFORE_FIRST_BATCH {
@@ -237,15 +240,16 @@ impl Segment {
                     self.lock().first_timestamp = Some(first);
                     return Ok(first);
                 }
-                // Loading the index deals with the damage.
+                // Loading the index below handles the corruption.
                 Err(_) => break,
             }
         }
+
         load()?;
         Ok(self.lock().first_timestamp().unwrap_or(NO_TIMESTAMP))
     }
 
-    /// The highest timestamp of all batches, -1 if there is none. Blocks if the index has to be loaded.
+    /// Returns the max timestamp of all batches, or -1 if there is none. Blocks if the index has to be loaded.
     pub(super) fn max_timestamp(&self, load: impl FnOnce() -> io::Result<()>) -> io::Result<Timestamp> {
         let known = self.lock().max_timestamp();
         if let Some(known) = known {
@@ -255,8 +259,7 @@ impl Segment {
         Ok(self.lock().max_timestamp().unwrap_or(NO_TIMESTAMP))
     }
 
-    /// Whether a batch has no timestamp: -1 is what some clients send, and brokers once stored. The index does not
-    /// know, so this reads the headers. Blocks.
+    /// Returns whether any batch has no timestamp (-1), as sent by some clients and stored by older brokers. The index does not record this, so the entry headers are scanned. Blocks.
     pub(super) fn has_untimed(&self) -> io::Result<bool> {
         let (known, end) = {
             let state = self.lock();
@@ -265,6 +268,7 @@ impl Segment {
         if let Some(known) = known {
             return Ok(known);
         }
+
         let mut walker = self.headers(end.pos);
         let mut at = Point::start_of(self.name);
         let mut found = false;
@@ -274,17 +278,18 @@ impl Segment {
                 at = bad.to;
                 continue;
             }
-            // Damage is no reason to keep a segment.
+            // Corruption must not prevent retention from deleting the segment.
             let Ok((header, next)) = walker.header(at)? else { break };
             found = is_untimed(&header);
             at = next;
         }
+
         let mut state = self.lock();
         state.has_untimed = Some(found).filter(|_| state.sealed && state.end == end);
         Ok(found)
     }
 
-    /// Reads one of the index files, if it is there.
+    /// Reads the index file with the given suffix, or returns `None` if it does not exist.
     pub(super) fn read_index_file(&self, disk: &dyn Disk, suffix: &str) -> io::Result<Option<Bytes>> {
         let file = match disk.open(&path(&self.dir, self.name, suffix), Open::ReadOnly) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -301,7 +306,7 @@ impl Segment {
         Ok(Some(bytes.into()))
     }
 
-    /// Writes the index file. It is a cache: it is not synced, and the log works without it.
+    /// Writes the index file. The file is only a cache, so it is not synced and the log works without it.
     pub(super) fn write_index(&self, disk: &dyn Disk) -> io::Result<()> {
         self.load_index(disk)?;
         let bytes = {
@@ -316,7 +321,7 @@ impl Segment {
         self.write_index_file(disk, INDEX, &bytes)
     }
 
-    /// Writes one of the index files anew.
+    /// Writes the index file with the given suffix, replacing any existing one.
     pub(super) fn write_index_file(&self, disk: &dyn Disk, suffix: &str, bytes: &[u8]) -> io::Result<()> {
         let path = path(&self.dir, self.name, suffix);
         match disk.remove_file(&path) {
@@ -326,7 +331,7 @@ impl Segment {
         disk.open(&path, Open::New)?.write_at(0, &[io::IoSlice::new(bytes)])
     }
 
-    /// Whether its files are, or are about to be, removed.
+    /// Returns whether the segment's files are removed or about to be removed.
     pub(super) fn is_removed(&self) -> bool {
         self.lock().removed
     }
@@ -345,7 +350,7 @@ impl Segment {
 }
 
 impl State {
-    /// The state of a segment with data up to `end`, all of it durable and none of it checked.
+    /// Creates the state of a segment whose data ends at `end`. All data counts as durable but not yet verified.
     pub(in crate::log) fn at(end: Point) -> Self {
         Self {
             end,
@@ -366,13 +371,13 @@ impl State {
         }
     }
 
-    /// Makes entries visible that have been written at the end.
+    /// Makes entries that were just written at the end of the segment visible to readers.
     pub(super) fn publish(&mut self, entries: &[StampedEntry], mut each: impl FnMut(&StampedEntry, Point, Point)) {
         let from = self.end;
         let index = self.index.get_or_insert_with(|| Index::new(from));
         for entry in entries {
             let at = self.end;
-            let next = at.step(&entry.header, u64::MAX).expect("an entry that was stamped for this place fits it");
+            let next = at.step(&entry.header, u64::MAX).expect("a stamped entry is valid at the end of the segment");
             index.add(at, &entry.header, next);
             each(entry, at, next);
             self.end = next;
@@ -380,17 +385,17 @@ impl State {
         self.checked.appended(from.pos, self.end.pos);
     }
 
-    /// The known damage that covers a position.
+    /// Returns the known corrupt range that contains `pos`.
     pub(super) fn bad_at(&self, pos: u64) -> Option<DamagedRange> {
         self.bad.iter().copied().find(|bad| bad.from.pos <= pos && pos < bad.to.pos)
     }
 
-    /// The first known damage in a range.
+    /// Returns the first known corrupt range that overlaps `from..to`.
     pub(super) fn first_bad(&self, from: u64, to: u64) -> Option<DamagedRange> {
         self.bad.iter().copied().find(|bad| bad.from.pos < to && from < bad.to.pos)
     }
 
-    /// Adds damage; `false` if it was known.
+    /// Records a corrupt range. Returns `false` if the range was already known.
     pub(super) fn add_bad(&mut self, bad: DamagedRange) -> bool {
         let known = self.bad.iter().any(|it| it.from.pos <= bad.from.pos && bad.to.pos <= it.to.pos);
         if !known {
@@ -400,45 +405,45 @@ impl State {
         !known
     }
 
-    /// Replaces damage that was narrowed down or mended by what is left of it.
+    /// Replaces a corrupt range that was narrowed or repaired with the parts that are still corrupt.
     pub(super) fn replace_bad(&mut self, bad: DamagedRange, by: &[DamagedRange]) {
         self.bad.retain(|it| *it != bad);
         self.bad.extend(by);
         self.bad.sort_by_key(|it| it.from);
         self.mended += 1;
-        // The index lacks what lies in the damage: marks, and Raft's own entries, which Fetch must skip.
+        // Drop the index, because it does not cover the corrupt range. In particular, it lacks the positions of Raft-internal entries, which Fetch must skip.
         (self.index, self.first_timestamp, self.max_timestamp) = (None, None, None);
         chunks(bad.from.pos, bad.to.pos).for_each(|chunk| self.checked.set(chunk, false));
     }
 
-    /// All known damage.
+    /// Returns all known corrupt ranges.
     pub(super) fn all_bad(&self) -> &[DamagedRange] {
         &self.bad
     }
 
-    /// Cuts the data at a point and seals the segment.
+    /// Truncates the visible data at `end` and seals the segment.
     pub(super) fn truncate(&mut self, end: Point) {
         self.end = end;
         self.sealed = true;
         self.synced = self.synced.min(end.pos);
         self.bad.retain(|bad| bad.from.pos < end.pos);
-        // The index does not know the timestamps between its last mark and the cut. It is built again when needed.
+        // The index cannot provide the max timestamp between its last entry and the truncation point, so it is dropped and rebuilt on demand.
         (self.index, self.first_timestamp, self.max_timestamp) = (None, None, None);
     }
 
-    /// Drops a sealed segment's index, but not its highest timestamp, which retention needs again and again.
+    /// Unloads a sealed segment's indexes. The max timestamp is kept, because every retention check needs it.
     pub(super) fn drop_index(&mut self) {
         self.max_timestamp = self.max_timestamp();
         self.index = None;
         self.aborted = None;
     }
 
-    /// The time of the first batch that has one, if it is known without reading.
+    /// Returns the timestamp of the first batch that has one, if it is known without reading the file.
     pub(super) fn since(&self) -> Option<Timestamp> {
         self.first_timestamp().filter(|first| *first > NO_TIMESTAMP)
     }
 
-    /// The highest timestamp of the first batch, -1 if there is none; `None` if it is not known without reading.
+    /// Returns the max timestamp of the first batch, or -1 if there is none. Returns `None` if the file would have to be read.
     fn first_timestamp(&self) -> Option<Timestamp> {
         match self.whole_index() {
             Some(index) => Some(index.first_timestamp()),
@@ -447,7 +452,7 @@ impl State {
         }
     }
 
-    /// The highest timestamp of all batches, -1 if there is none; `None` if it is not known without the index.
+    /// Returns the max timestamp of all batches, or -1 if there is none. Returns `None` if the index would have to be loaded.
     fn max_timestamp(&self) -> Option<Timestamp> {
         match self.whole_index() {
             Some(index) => Some(index.max_timestamp()),
@@ -460,25 +465,25 @@ impl State {
         self.index.as_ref().filter(|index| index.from().pos == 0)
     }
 
-    /// Where a walk to this entry begins; `None` if the index has to be loaded first.
+    /// Returns where to start scanning for the entry at `index`, or `None` if the segment index must be loaded first.
     pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<Seek> {
         let from = self.index.as_ref()?.seek_index(index)?;
         Some(Seek { from, end: self.end })
     }
 
-    /// Where a walk to the batch with this offset begins; `None` if the index has to be loaded first.
+    /// Returns where to start scanning for the batch that contains `offset`, or `None` if the segment index must be loaded first.
     pub(super) fn seek_offset(&self, offset: Offset) -> Option<Seek> {
         let from = self.index.as_ref()?.seek_offset(offset)?;
         Some(Seek { from, end: self.end })
     }
 }
 
-/// Whether an entry is a batch without a timestamp.
+/// Returns whether the entry is a record batch without a timestamp.
 fn is_untimed(header: &BatchHeader) -> bool {
     header.magic != RAFT_MAGIC && header.max_timestamp <= NO_TIMESTAMP.0
 }
 
-/// The path of a segment's file.
+/// Returns the path of the segment's file with the given suffix.
 pub(super) fn path(dir: &str, name: SegmentName, suffix: &str) -> String {
     format!("{dir}/{name}{suffix}")
 }

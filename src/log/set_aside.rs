@@ -1,4 +1,4 @@
-//! Files that recovery and repair set aside for the operator. They hold record bytes, so they expire.
+//! Manages the files that recovery and repair set aside for the operator. These files contain record data, so they expire.
 
 use std::io::{self, ErrorKind};
 
@@ -6,7 +6,7 @@ use super::disk::{Disk, Open};
 use super::name::{CUT, DAMAGED, TOPICS, UNLISTED};
 use crate::ids::Timestamp;
 
-/// Sets a file aside. Its modification time becomes the present, from which its expiry counts.
+/// Sets a file aside by renaming it. Also sets its modification time to now, because expiry is measured from that time.
 pub(super) fn rename(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
     let file = disk.open(from, Open::Existing)?;
     file.set_len(file.len()?)?;
@@ -32,7 +32,7 @@ pub(crate) fn remove_expired(disk: &dyn Disk, before: Timestamp) -> io::Result<V
     Ok(removed)
 }
 
-/// A topic may be deleted during the walk.
+/// Maps `NotFound` to `None`, because a topic may be deleted during the directory walk.
 fn unless_gone<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -1,4 +1,4 @@
-//! Tracks which directories above logs are synced. Each needs one sync after a start, not one for each log in it.
+//! Tracks which ancestor directories of logs have been synced, so that each is synced once after startup rather than once per log.
 
 use std::collections::HashSet;
 
@@ -8,7 +8,7 @@ use crate::log::error::LogError;
 use crate::log::name::parents;
 use crate::sync::{Mutex, MutexGuard};
 
-/// The directories above the logs of one data directory.
+/// The sync status of the ancestor directories of all logs in a data directory.
 #[derive(Debug, Default)]
 pub(super) struct SyncedDirs {
     known: Mutex<Known>,
@@ -16,9 +16,9 @@ pub(super) struct SyncedDirs {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Synced since this process began: names that an earlier process left in them are durable.
+    /// The directories synced since this process started. Entries that an earlier process created in them are durable.
     synced: HashSet<String>,
-    /// Logs whose directories this process has made, and whose names may not be durable yet.
+    /// The logs whose directories this process created and whose directory entries may not be durable yet.
     made: HashSet<PartitionId>,
 }
 
@@ -27,21 +27,19 @@ impl SyncedDirs {
         self.known.lock()
     }
 
-    /// Notes that the directory of a log is about to be made, and that its name has to be synced.
+    /// Records that a log's directory is about to be created, so its ancestors must be synced.
     pub(super) fn will_make(&self, id: PartitionId) {
         self.known().made.insert(id);
     }
 
-    /// Makes the names of a log's directory and of those above it durable. `clean`: all that the last process left is
-    /// durable.
+    /// Makes the directory entries of a log's directory and its ancestors durable. `clean` means that everything the previous process wrote is already durable.
     ///
     /// # Errors
-    /// [`LogError::Sync`].
+    /// [`LogError::Sync`] if a directory sync fails.
     pub(super) fn sync(&self, disk: &dyn Disk, id: PartitionId, clean: bool) -> Result<(), LogError> {
         let made = self.known().made.contains(&id);
         for parent in parents(id) {
-            // Not under the lock: syncs at the same time share the work of one. A log that is made meanwhile is in
-            // `made`, and its name gets a sync of its own.
+            // Sync without holding the lock, so that concurrent syncs can be coalesced. A log created in the meantime is in `made` and gets its own sync.
             if made || !clean && !self.known().synced.contains(&parent) {
                 disk.sync_dir(&parent).map_err(LogError::Sync)?;
                 self.known().synced.insert(parent);

@@ -1,4 +1,4 @@
-//! What the tests of the log share: a log on a disk in memory, and entries that are easy to tell apart.
+//! Shared fixtures for the log tests: a log on an in-memory disk, and easily distinguishable entries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ use crate::protocol::record::{BatchBuilder, NewRecord};
 
 pub(super) const PARTITION: PartitionId = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(3) };
 
-/// A log on a disk in memory.
+/// A log and its journal on an in-memory disk.
 pub(super) struct Kit {
     pub(super) disk: MemDisk,
     pub(super) journal: Arc<Journal>,
@@ -39,12 +39,12 @@ impl Kit {
         Self { disk, journal, log, recovered }
     }
 
-    /// Kills the process and starts it again.
+    /// Simulates killing the process, then reopens the log.
     pub(super) fn restart(self, segment_bytes: u64) -> Self {
         Self::open(self.disk.crash_process(), segment_bytes, false)
     }
 
-    /// Stops cleanly and starts again.
+    /// Closes the log cleanly, then reopens it.
     pub(super) fn stop_and_start(self, segment_bytes: u64) -> Self {
         self.log.close_cleanly().expect("the disk works");
         self.sync_journal();
@@ -81,7 +81,7 @@ impl Kit {
         }
     }
 
-    /// Makes a durable checkpoint of the log's flushed end.
+    /// Flushes the log and stores a durable checkpoint at its last entry.
     pub(super) fn checkpoint(&self, log_start: i64) -> Checkpoint {
         self.flush();
         let last = self.log.state().last.expect("there are entries");
@@ -92,7 +92,7 @@ impl Kit {
         checkpoint_at(&self.log, index, log_start, roll)
     }
 
-    /// Reads as Fetch does, and warms what is cold.
+    /// Reads the way Fetch does, loading cold ranges as needed.
     pub(super) fn read(&self, offset: i64, max_bytes: usize, visible_end: i64) -> Result<Bytes, super::ReadError> {
         for _ in 0..100 {
             match self.log.read(Offset(offset), max_bytes, Offset(visible_end))? {
@@ -103,10 +103,10 @@ impl Kit {
                 Reading::NeedsDevice(cold) => drop(self.log.warm(cold)?),
             }
         }
-        panic!("warming goes on for ever");
+        panic!("the range is still cold after 100 attempts to load it");
     }
 
-    /// The names of the log's files that end with `suffix`.
+    /// Returns the names of the log's files that end with `suffix`.
     pub(in crate::log) fn files(&self, suffix: &str) -> Vec<String> {
         use super::disk::Disk;
         let entries = self.disk.list(&super::directory(PARTITION)).expect("the disk works");
@@ -114,7 +114,7 @@ impl Kit {
     }
 }
 
-/// A batch of `records` records of about `value_bytes` each, filled from `seed`.
+/// Builds a batch of `records` records, each with a value of `value_bytes` pseudorandom bytes derived from `seed`.
 pub(super) fn batch(seed: u64, records: usize, value_bytes: usize) -> Bytes {
     timed_batch(seed, records, value_bytes, 1_000_000)
 }
@@ -142,7 +142,7 @@ pub(super) fn timed_batch(seed: u64, records: usize, value_bytes: usize, timesta
     builder.build()
 }
 
-/// A batch as it is stored.
+/// Returns a batch as the log stores it, with the given base offset and leader epoch.
 pub(super) fn stamped(batch: &Bytes, base_offset: i64, epoch: i32) -> Vec<u8> {
     let mut bytes = batch.to_vec();
     bytes[0..8].copy_from_slice(&base_offset.to_be_bytes());
@@ -154,18 +154,18 @@ pub(in crate::log) fn entry(term: u64, index: u64, body: Body) -> NewEntry {
     NewEntry { id: LogId { term: Term(term), index: RaftIndex(index) }, body }
 }
 
-/// Compares with `tests/golden/log/<name>.hex` (`OTTLA_WRITE_GOLDEN=1` writes it). A difference is a new format.
+/// Compares `bytes` with `tests/golden/log/<name>.hex`. A difference means that the on-disk format has changed. Set `OTTLA_WRITE_GOLDEN=1` to rewrite the file.
 pub(super) fn assert_golden(name: &str, bytes: &[u8]) {
     use std::fmt::Write;
     let mut text = String::new();
     for (number, line) in bytes.chunks(32).enumerate() {
         if line.iter().any(|byte| *byte != 0) {
-            write!(text, "{:06x}:", number * 32).expect("a string takes all");
-            line.iter().for_each(|byte| write!(text, " {byte:02x}").expect("a string takes all"));
+            write!(text, "{:06x}:", number * 32).expect("writing to a String cannot fail");
+            line.iter().for_each(|byte| write!(text, " {byte:02x}").expect("writing to a String cannot fail"));
             text.push('\n');
         }
     }
-    writeln!(text, "{:06x}", bytes.len()).expect("a string takes all");
+    writeln!(text, "{:06x}", bytes.len()).expect("writing to a String cannot fail");
     let path = format!("{}/tests/golden/log/{name}.hex", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("OTTLA_WRITE_GOLDEN").is_some() {
         std::fs::create_dir_all(format!("{}/tests/golden/log", env!("CARGO_MANIFEST_DIR"))).expect("writable");
@@ -174,7 +174,7 @@ pub(super) fn assert_golden(name: &str, bytes: &[u8]) {
     assert_eq!(text, std::fs::read_to_string(&path).unwrap_or_default(), "{path}");
 }
 
-/// Stores a checkpoint at an entry that is flushed.
+/// Stores a checkpoint at the entry at `index`, which must be flushed.
 pub(super) fn checkpoint_at(log: &Log, index: u64, log_start: i64, roll: bool) -> Checkpoint {
     let point = log.point_at(RaftIndex(index)).expect("the entry is there");
     let checkpoint = Checkpoint {

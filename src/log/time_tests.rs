@@ -1,4 +1,4 @@
-//! What a log makes of its batches' timestamps: which segments are old, and when they are rolled.
+//! Tests of how batch timestamps drive segment expiry and time-based rolling.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ fn a_segment_is_older_when_its_newest_record_is() {
     };
     assert!(log(&kit, 1 << 40).is_empty());
     kit.append_raft(1, RaftEntryKind::Blank, b"");
-    assert_eq!(log(&kit, 0), [true], "there is no record in it");
+    assert_eq!(log(&kit, 0), [true], "a segment without records counts as expired");
     kit.append(1, timed_batch(1, 1, 10, 5000));
     kit.append(1, timed_batch(2, 1, 10, 9000));
     kit.append(1, timed_batch(3, 1, 10, 7000));
@@ -25,9 +25,9 @@ fn a_segment_is_older_when_its_newest_record_is() {
     kit.append(1, timed_batch(4, 1, 10, -1));
     kit.flush();
     for life in 0..3 {
-        assert_eq!(log(&kit, 1 << 40), [true, false], "in life {life} the second has no time");
-        assert_eq!(log(&kit, 9000), [false, false], "in life {life}");
-        assert_eq!(log(&kit, 9001), [true, false], "in life {life}");
+        assert_eq!(log(&kit, 1 << 40), [true, false], "run {life}: the second segment has no timestamp");
+        assert_eq!(log(&kit, 9000), [false, false], "run {life}");
+        assert_eq!(log(&kit, 9001), [true, false], "run {life}");
         kit = if life == 0 { kit.stop_and_start(10_000) } else { kit.restart(10_000) };
     }
 }
@@ -35,7 +35,7 @@ fn a_segment_is_older_when_its_newest_record_is() {
 #[test]
 fn batches_without_a_time_are_as_old_as_their_file() {
     let mut kit = Kit::new(10_000);
-    // Old batches, copied from elsewhere, and one that a client sent without a timestamp: that one is new.
+    // Mix old batches, as if copied from another cluster, with new batches that a client sent without a timestamp.
     kit.append(1, timed_batch(1, 1, 10, 5000));
     kit.append(1, timed_batch(2, 1, 10, -1));
     kit.log.roll().expect("there is space");
@@ -51,8 +51,8 @@ fn batches_without_a_time_are_as_old_as_their_file() {
                 segments.iter().map(|segment| kit.log.is_older(segment, Timestamp(than)).expect("the disk works"));
             older.collect::<Vec<_>>()
         };
-        assert_eq!(older(90_000), [false, false, true], "in life {life}");
-        assert_eq!(older(90_001), [true; 3], "in life {life}");
+        assert_eq!(older(90_000), [false, false, true], "run {life}");
+        assert_eq!(older(90_001), [true; 3], "run {life}");
         kit = if life == 0 { kit.stop_and_start(10_000) } else { kit.restart(10_000) };
     }
 }
@@ -64,7 +64,7 @@ fn a_segment_ends_where_a_batch_is_too_far_behind_the_first() {
     kit.log.reconfigure(config);
     let firsts = |kit: &Kit| kit.log.segments().iter().map(|segment| segment.base_offset.0).collect::<Vec<_>>();
     kit.append_raft(1, RaftEntryKind::Blank, b"");
-    // Old batches, copied from elsewhere in one write: their timestamps say where segments end, not the clock.
+    // Append old batches in one write. Their timestamps, not the wall clock, determine the segment boundaries.
     let batches = [5000, 5500, 4000, 6000, 6001, 6500, 7001, 7002];
     let entries: Vec<_> = (1..)
         .zip(batches)
@@ -74,7 +74,7 @@ fn a_segment_ends_where_a_batch_is_too_far_behind_the_first() {
     assert_eq!(firsts(&kit), [0, 4, 7]);
     let kit = kit.restart(1 << 20);
     kit.log.reconfigure(config);
-    assert!(!kit.log.roll_due(Timestamp(1 << 40)).expect("the disk works"), "what comes next rolls it");
+    assert!(!kit.log.roll_due(Timestamp(1 << 40)).expect("the disk works"), "only an append rolls this segment");
     kit.append(1, timed_batch(9, 1, 10, 8002));
     assert_eq!(firsts(&kit), [0, 4, 7]);
     kit.append(1, timed_batch(10, 1, 10, 8003));
@@ -97,11 +97,11 @@ fn a_segment_is_rolled_by_age() {
     kit.log.reconfigure(config);
     let due = |kit: &Kit, now| kit.log.roll_due(Timestamp(now)).expect("the disk works");
     kit.append_raft(1, RaftEntryKind::Blank, b"");
-    assert!(!due(&kit, 1 << 40), "no records, no age");
+    assert!(!due(&kit, 1 << 40), "a segment without records has no age");
     kit.append(1, timed_batch(1, 1, 10, -1));
     let kit = kit.restart(1 << 20);
     kit.log.reconfigure(config);
-    assert!(!due(&kit, 5000), "seen for the first time");
+    assert!(!due(&kit, 5000), "the first check starts the timer");
     assert!(!due(&kit, 5999));
     assert!(due(&kit, 6000));
     kit.log.roll().expect("the disk works");

@@ -1,11 +1,8 @@
-//! Making a log shorter: truncation of uncommitted entries at its end, the raft cut, deletion of segments at its
-//! beginning.
+//! Shortens a log: truncates uncommitted entries from its end, purges Raft entries, and deletes its oldest segments.
 //!
 //! # Invariants
-//! - A truncation changes no bytes, since readers may be using them: it begins a file of a higher generation, which
-//!   supersedes the truncated entries. That file's name is durable before the truncation returns, so that they do not
-//!   come back, not even in part behind another file.
-//! - A segment's file is removed only after a raft cut at or behind its end is in the journal.
+//! - A truncation does not modify existing bytes, because readers may be using them. It creates a file of a higher generation, which supersedes the truncated entries. That file's directory entry is durable before the truncation returns, so no truncated entry can reappear after a crash.
+//! - A segment file is removed only after the journal has recorded a purge that covers the whole segment.
 
 use std::io;
 use std::sync::Arc;
@@ -22,21 +19,20 @@ use super::segment::Segment;
 use crate::ids::{LogId, Offset, RaftIndex};
 use crate::sync::Mutex;
 
-/// What [`Log::delete_before`] removed.
+/// The amount of data that [`Log::delete_before`] removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
-    /// Segments.
+    /// The number of segments removed.
     pub segments: usize,
-    /// Bytes of data.
+    /// The number of data bytes removed.
     pub bytes: u64,
 }
 
 impl Log {
-    /// Truncates the log from `from` on. None of these entries may be committed. Durable on return. Blocks.
+    /// Removes the entries at and after `from`, none of which may be committed. The truncation is durable on return. Blocks.
     ///
     /// # Errors
-    /// [`LogError::TruncateCommitted`]; [`LogError::Damaged`] if the place of `from` cannot be found; errors of the
-    /// disk.
+    /// [`LogError::TruncateCommitted`] if an entry is committed, [`LogError::Damaged`] if corruption hides the position of `from`, or a disk error.
     pub fn truncate_from(&self, from: RaftIndex) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.check_writable(&writer)?;
@@ -49,7 +45,8 @@ impl Log {
                 return Err(LogError::TruncateCommitted { from, kept });
             }
         }
-        // Not while the shared state is locked: the place may have to be read from the disk.
+
+        // Look up the truncation position without holding `shared`, because the lookup may read from disk.
         let holds = self.shared().segment_of_index(from).cloned();
         let cut = match holds {
             Some(segment) if segment.name.first_index < from => Some((self.find_index(&segment, from)?, segment)),
@@ -60,20 +57,22 @@ impl Log {
             Some((point, _)) => point.offset,
             None => self.shared().segments[kept].name.first_offset,
         };
+
         writer.generation += 1;
         let name = SegmentName { first_index: from, first_offset, generation: writer.generation };
         let segment = match self.create(&mut writer, name, SLACK_BYTES) {
             Err(LogError::Full) => {
-                // The next entries go to the new file, but the space reserved for them is behind the old one's end.
+                // Later entries go to the new file, so release the space that was reserved for them in the old file.
                 self.release_allocated()?;
                 match self.create(&mut writer, name, SLACK_BYTES) {
-                    // A full disk still has room for a name.
+                    // An empty file can be created even on a full disk.
                     Err(LogError::Full) => self.create(&mut writer, name, 0)?,
                     created => created?,
                 }
             }
             created => created?,
         };
+
         let mut guard = self.shared_mut();
         let shared = &mut *guard;
         let gone = shared.segments.split_off(kept);
@@ -98,7 +97,7 @@ impl Log {
         Ok(())
     }
 
-    /// Gives back the space that is allocated behind the active segment's end.
+    /// Releases the preallocated space past the end of the active segment.
     fn release_allocated(&self) -> Result<(), LogError> {
         let Some(active) = self.active() else { return Ok(()) };
         let end = {
@@ -109,12 +108,12 @@ impl Log {
         active.file.set_len(end).map_err(|error| self.stop(error))
     }
 
-    /// Moves the raft cut: entries up to `upto` cannot be read by index any more. If `upto` is in the log, no file is
-    /// removed. If it is beyond the log's end, all are, and the log begins anew behind it: a checkpoint for exactly
-    /// that entry must be durable. Does not wait for the journal.
+    /// Purges the entries up to `upto`, so that they can no longer be read by index. Does not wait for the journal.
+    ///
+    /// If `upto` is in the log, no file is removed. If it is past the end of the log, all files are removed and the log is reset to start after `upto`. This requires a durable checkpoint at exactly that entry.
     ///
     /// # Errors
-    /// [`LogError::PurgeWithoutCheckpoint`], [`LogError::Closed`]: nothing was changed.
+    /// [`LogError::PurgeWithoutCheckpoint`] or [`LogError::Closed`]. In both cases nothing was changed.
     pub fn purge(&self, upto: LogId) -> Result<(), LogError> {
         let mut writer = self.writer();
         if self.is_closed() {
@@ -132,6 +131,7 @@ impl Log {
             self.journal.put_purged(self.id, upto);
             return Ok(());
         }
+
         let group = self.journal.group(self.id);
         let Some(checkpoint) = group.checkpoints.into_iter().find(|it| it.id == upto) else {
             return Err(LogError::PurgeWithoutCheckpoint { upto, last });
@@ -142,7 +142,7 @@ impl Log {
             let mut shared = self.shared_mut();
             shared.purged = Some(upto);
             shared.last = Some(upto);
-            // The checkpoint is durable, and there is nothing behind it.
+            // The checkpoint is durable, and no entries follow it.
             shared.flushed = Some(upto);
             shared.next_offset = checkpoint.next_offset;
             shared.epochs = super::epochs::EpochTable::new(checkpoint.epochs).unwrap_or_default();
@@ -154,15 +154,15 @@ impl Log {
             shared.marked = Some(beginning);
             std::mem::take(&mut shared.segments)
         };
+
         self.journal.put_purged(self.id, upto);
-        // Before the files go: without them, the old mark would mean that entries are forgotten.
+        // Record the new flushed mark before removing the files. Otherwise recovery would see the old mark and conclude that durable entries were lost.
         self.journal.put_mark(self.id, beginning);
         self.remove_later(removed);
         Ok(())
     }
 
-    /// Removes the oldest segments that hold nothing at or above log start and nothing above the raft cut, but never
-    /// the active one. The files go later, when the journal has the raft cut.
+    /// Removes the oldest segments that are fully purged and entirely below `log_start`. The active segment is never removed. The files are deleted later, once the journal has recorded the purge.
     pub fn delete_before(&self, log_start: Offset) -> Deleted {
         let _writer = self.writer();
         let removed = {
@@ -173,29 +173,29 @@ impl Log {
                 let state = segment.lock();
                 state.sealed && state.end.offset <= log_start && state.end.index <= purged.index.next()
             };
-            // The removed segments need no sync, but those behind them do: `dirty` keeps its order.
+            // The removed segments no longer need a sync, but later ones do, so the order of `dirty` is preserved.
             let count = shared.segments.iter().take_while(|segment| gone(segment)).count();
-            // The last one stays even if it is sealed: a start finds the log's end there.
+            // Keep the last segment even if it is sealed, because recovery uses it to find the end of the log.
             let count = count.min(shared.segments.len().saturating_sub(1));
             let removed: Vec<_> = shared.segments.drain(..count).collect();
             shared.dirty.retain(|it| !removed.iter().any(|gone| Arc::ptr_eq(it, gone)));
-            // The entries that stay keep their terms: a truncation needs the term of the entry before it.
+            // Keep the terms of the remaining entries, because a truncation needs the term of the preceding entry.
             if let Some(first) = shared.segments.first() {
                 shared.recent.forget_before(first.name.first_index);
-                // Consumers of cleaned segments ask where those epochs end.
+                // Also keep the epochs of the cleaned segments, whose end offsets consumers may still request.
                 let cleaned = shared.cleaned.segments.first().map(|it| shared.epochs.start_of(it.name.first_offset));
                 shared.epochs.forget_before(first.name.first_index.min(cleaned.unwrap_or(first.name.first_index)));
             }
             removed
         };
+
         let bytes = removed.iter().map(|segment| segment.lock().end.pos).sum();
         let deleted = Deleted { segments: removed.len(), bytes };
         self.remove_later(removed);
         deleted
     }
 
-    /// Removes the files of segments once everything put to the journal before is durable. Files left from earlier go
-    /// first.
+    /// Deletes the segments' files once all earlier journal updates are durable. Files left over from earlier attempts are deleted first.
     pub(super) fn remove_later(&self, segments: Vec<Arc<Segment>>) {
         self.unload(&segments);
         let segments = {
@@ -206,6 +206,7 @@ impl Log {
         if segments.is_empty() {
             return;
         }
+
         let has_new_names = {
             let shared = self.shared();
             shared.files_created > shared.files_created_synced
@@ -221,19 +222,19 @@ impl Log {
                     Err(NotRemoved::Unsynced) => failed.store(true, Ordering::Release),
                 });
             }
-            // The disk is too full for the journal to record that the files are not needed.
+            // The disk is too full for the journal to record that the files are obsolete, so retry later.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => put_back(&doomed, segments),
-            // The journal has failed, and the process is about to end.
+            // The journal has failed, and the process is about to exit.
             Err(_) => {}
         }));
     }
 
-    /// Tries again to remove files that could not be removed earlier.
+    /// Retries deleting the files that could not be deleted earlier.
     pub fn retry_removal(&self) {
         self.remove_later(Vec::new());
     }
 
-    /// The point before the entry with an index, which the segment holds.
+    /// Returns the start position of the entry at `index`, which must be in `segment`.
     fn find_index(&self, segment: &Arc<Segment>, index: RaftIndex) -> Result<Point, LogError> {
         let (mut at, end) = self.seek_index(segment, index)?;
         let mut walker = segment.headers(end.pos);
@@ -251,25 +252,24 @@ impl Log {
     }
 }
 
-/// Puts segments back before those that were added since: the oldest files go first.
+/// Requeues segments for deletion ahead of any that were queued since, so that the oldest files are deleted first.
 fn put_back(doomed: &Mutex<Vec<Arc<Segment>>>, mut segments: Vec<Arc<Segment>>) {
     let mut doomed = doomed.lock();
     segments.append(&mut doomed);
     *doomed = segments;
 }
 
-/// Why files were not removed.
+/// The reason why deleting segment files failed.
 enum NotRemoved {
-    /// Some are still there, and can be removed later.
+    /// Some files still exist. The deletion can be retried later.
     Yet,
-    /// A sync failed: it is unknown which names the device has.
+    /// A directory sync failed, so it is unknown which files exist on disk.
     Unsynced,
 }
 
-/// Removes files, oldest first. After a power cut, only the beginning of the log can then be missing.
+/// Deletes segment files, oldest first, so that a power failure can only leave the start of the log missing.
 fn remove_all(disk: &dyn Disk, dir: &str, segments: &[Arc<Segment>], has_new_names: bool) -> Result<(), NotRemoved> {
-    // The write-ahead log lets go of a removed segment at once. If a power cut brings that back without its end, a
-    // start must find the file behind it.
+    // The WAL stops tracking a removed segment immediately. If a power failure restores that segment without its tail, recovery must be able to find the next file, so sync new directory entries first.
     if has_new_names {
         disk.sync_dir(dir).map_err(|_| NotRemoved::Unsynced)?;
     }

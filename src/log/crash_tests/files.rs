@@ -1,5 +1,4 @@
-//! What recovery may do with the files it finds: each byte of a segment must still be there, superseded, purged, or
-//! named in the report.
+//! Checks that recovery never drops data silently: every segment byte must be kept, superseded, purged, or listed in the recovery report.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use super::super::test_kit::PARTITION;
 use super::super::{Log, Recovered, directory};
 use crate::ids::LogId;
 
-/// Segment files, each with the length of its data: up to the last byte that is not zero.
+/// The segment files of a log, each with its data length up to the last non-zero byte.
 pub(super) type Files = BTreeMap<SegmentName, u64>;
 
 pub(super) fn list(disk: &dyn Disk) -> std::io::Result<Files> {
@@ -31,8 +30,7 @@ pub(super) fn list(disk: &dyn Disk) -> std::io::Result<Files> {
     Ok(files)
 }
 
-/// Checks a recovery that found the files `before`. `anew`: the entry behind which the log may have begun anew,
-/// whatever its files held.
+/// Checks a recovery that started with the files `before`. `anew` is the snapshot entry to which the log may have been reset, regardless of its files.
 pub(super) fn check(
     before: &Files,
     disk: &dyn Disk,
@@ -45,6 +43,7 @@ pub(super) fn check(
     if anew.is_some() && anew == state.purged && anew == state.last {
         return Ok(());
     }
+
     let cut = recovered.cut.as_ref();
     let mut unnamed = cut.map_or(0, |cut| cut.bytes);
     for (name, used) in before {
@@ -65,7 +64,7 @@ pub(super) fn check(
                 });
                 let named = cut.is_some_and(|cut| cut.path == file && cut.position == segment.size_bytes);
                 if gone > 0 && !ends && !(named && unnamed >= gone) {
-                    return Err(format!("{gone} bytes of {file} cut without a word: {recovered:?}"));
+                    return Err(format!("{gone} bytes of {file} were truncated but not reported: {recovered:?}"));
                 }
                 unnamed = unnamed.saturating_sub(if ends { 0 } else { gone });
             }
@@ -73,7 +72,7 @@ pub(super) fn check(
                 let aside = disk.open(&path(&directory(PARTITION), *name, CUT), Open::ReadOnly).is_ok();
                 let named = cut.is_some_and(|cut| cut.path == file && cut.position == 0);
                 if *used > 0 && !((aside || named) && unnamed >= *used) {
-                    return Err(format!("{file} with {used} bytes is gone without a word: {recovered:?}"));
+                    return Err(format!("{file} with {used} bytes was removed but not reported: {recovered:?}"));
                 }
                 unnamed = unnamed.saturating_sub(*used);
             }

@@ -1,4 +1,4 @@
-//! The model: what a log may be after a crash, by what it was asked and has answered.
+//! A model of the valid states of a log after a crash, based on the submitted and acknowledged operations.
 
 use bytes::Bytes;
 
@@ -8,15 +8,14 @@ use super::super::{Checkpoint, Log, LogError, Recovered};
 use crate::ids::{LogId, Offset, RaftIndex, Term};
 use crate::protocol::batch::BatchHeader;
 
-/// One history of the log: all of its entries, purged ones, too.
+/// One possible history of the log, with all its entries, including purged ones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Version {
-    /// The entry before the first one, and the offset behind it, if the log began anew behind another replica's
-    /// snapshot.
+    /// The last entry of the received snapshot, if the log was reset to one. `origin_offset` is the offset after that entry.
     pub(super) origin: Option<LogId>,
     origin_offset: Offset,
     pub(in crate::log) entries: Vec<StoredEntry>,
-    /// How many of the entries were reported durable.
+    /// The number of entries that were reported as durable.
     pub(in crate::log) durable: usize,
 }
 
@@ -37,7 +36,7 @@ impl Version {
         self.entries.last().map_or(self.origin_offset, behind)
     }
 
-    /// How many entries come before an index.
+    /// Returns the number of entries before `index`.
     pub(super) fn before(&self, index: RaftIndex) -> usize {
         usize::try_from(index.0.saturating_sub(self.first().0)).expect("a small log").min(self.entries.len())
     }
@@ -52,7 +51,7 @@ impl Version {
     }
 }
 
-/// The offset behind an entry.
+/// Returns the offset after an entry.
 fn behind(entry: &StoredEntry) -> Offset {
     match &entry.body {
         Body::Records(batch) => Offset(BatchHeader::parse(batch).expect("a batch").next_offset()),
@@ -60,26 +59,25 @@ fn behind(entry: &StoredEntry) -> Offset {
     }
 }
 
-/// See the module's documentation.
+/// The expected state of the log, including the alternatives that a crash may produce.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
     pub(super) now: Version,
-    /// Earlier histories that a crash may bring back, since the truncation that ended them has not returned.
+    /// Earlier histories that a crash may restore, because the truncation that replaced them has not returned yet.
     pub(super) before: Vec<Version>,
-    /// The highest term of a truncated entry: the next entries are of another leader.
+    /// The highest term of any truncated entry. Later entries come from a new leader and need a higher term.
     ended: Term,
     pub(super) committed: Option<LogId>,
-    /// The raft cut, as asked for and as reported durable.
+    /// The last requested purge point. `purged_durable` is the last one that was reported as durable.
     pub(super) purged: Option<LogId>,
     pub(super) purged_durable: Option<LogId>,
-    /// All checkpoints that were ever put, and the newest that was reported durable.
+    /// Every checkpoint that was submitted. `described` is the newest one that was reported as durable.
     pub(super) checkpoints: Vec<Checkpoint>,
     pub(super) described: Option<LogId>,
 }
 
 impl Model {
-    /// Adds an entry as it will be stored. Called before the write, since an append that fails may leave the entry,
-    /// too.
+    /// Adds an entry as the log will store it. Called before the write, because even a failed append may persist the entry.
     pub(super) fn append(&mut self, entry: &NewEntry) {
         let base_offset = self.now.next_offset();
         let body = match &entry.body {
@@ -89,7 +87,7 @@ impl Model {
         self.now.entries.push(StoredEntry { id: entry.id, base_offset, body });
     }
 
-    /// The term of the next entry: terms do not fall, and that of a truncated history has ended.
+    /// Returns the term for the next entry. It is at least the last term, and higher than the term of any truncated entry.
     pub(super) fn term(&self) -> Term {
         self.now.last().map_or(Term(1), |last| last.term).max(self.ended.next())
     }
@@ -105,24 +103,24 @@ impl Model {
         self.now.keep(kept);
     }
 
-    /// Begins the log anew behind another replica's snapshot. Until that is durable, a crash may bring the old history
-    /// back.
+    /// Resets the log to a snapshot from another replica. Until the snapshot is durable, a crash may restore the old history.
     pub(super) fn begin_anew(&mut self, id: LogId, offset: Offset) {
         self.end_term();
         self.before.push(std::mem::replace(&mut self.now, Version::behind(id, offset)));
     }
 
-    /// Notes that a flush reported entries up to this one as durable.
+    /// Records that a flush reported the entries up to `upto` as durable.
     pub(super) fn flushed(&mut self, upto: LogId) {
         self.now.durable = self.now.durable.max(self.now.before(upto.index.next()));
     }
 
-    /// Compares the log with each history that it may have, and goes on with the one that fits.
+    /// Compares the log with each possible history, and continues with the one that matches.
     pub(super) fn check(&mut self, log: &Log, recovered: &Recovered) -> Result<(), String> {
         if recovered.forgotten || !recovered.damage.is_empty() {
-            return Err(format!("forgotten or damaged without a cause: {recovered:?}"));
+            return Err(format!("unexpected lost entries or corruption: {recovered:?}"));
         }
         self.check_purged(log)?;
+
         let state = log.state();
         let candidates: Vec<Version> = self.before.iter().rev().chain([&self.now]).rev().cloned().collect();
         let mut why = Vec::new();
@@ -139,8 +137,9 @@ impl Model {
             }
         });
         let Some(found) = found else {
-            return Err(format!("found {state:?}, which is none of what it may be: {why:#?}"));
+            return Err(format!("the recovered state {state:?} matches no possible history: {why:#?}"));
         };
+
         (self.now, self.before) = (found, Vec::new());
         self.purged = state.purged;
         self.purged_durable = state.purged;
@@ -149,7 +148,7 @@ impl Model {
             || state.last != self.now.last()
             || state.log_end_offset != self.now.next_offset()
         {
-            return Err(format!("numbers do not fit the entries: {state:?}, {:?}", self.now.last()));
+            return Err(format!("the log state does not match the entries: {state:?}, {:?}", self.now.last()));
         }
         self.check_checkpoint(recovered)?;
         match recovered.committed {
@@ -162,7 +161,7 @@ impl Model {
         let purged = log.state().purged;
         if purged < self.purged_durable || purged > self.purged {
             let (from, to) = (self.purged_durable, self.purged);
-            return Err(format!("the raft cut is at {purged:?}, not between {from:?} and {to:?}"));
+            return Err(format!("the purge point is {purged:?}, not between {from:?} and {to:?}"));
         }
         Ok(())
     }
@@ -170,30 +169,31 @@ impl Model {
     fn check_checkpoint(&self, recovered: &Recovered) -> Result<(), String> {
         let found = recovered.checkpoint.as_ref();
         if found.is_some_and(|found| !self.checkpoints.contains(found)) {
-            return Err(format!("a checkpoint that was never put: {found:?}"));
+            return Err(format!("recovered a checkpoint that was never stored: {found:?}"));
         }
         if found.map(|found| found.id) < self.described {
-            return Err(format!("the checkpoint at {:?} was durable, found is {found:?}", self.described));
+            return Err(format!("the checkpoint at {:?} was durable, but recovery found {found:?}", self.described));
         }
         Ok(())
     }
 }
 
-/// How many entries of a history the log has, if it may be what is left of that history.
+/// Returns the number of entries of `version` that the log contains, or an error if the log is not a valid prefix of that history.
 fn fits(version: &Version, log: &Log) -> Result<usize, String> {
     let state = log.state();
     let first = state.purged.map_or(version.first(), |purged| purged.index.next().max(version.first()));
     let next = state.last.map_or(version.first(), |last| last.index.next());
     if state.last < version.origin {
-        return Err(format!("it ends before it begins, at {:?}", version.origin));
+        return Err(format!("the log ends before the snapshot at {:?}", version.origin));
     }
     let count = version.before(next);
     if version.first().0 + u64::try_from(count).expect("small") != next.0 {
-        return Err(format!("it goes on to {next}, behind {:?}", version.last()));
+        return Err(format!("the log continues to {next}, past {:?}", version.last()));
     }
     if count < version.durable {
-        return Err(format!("lost: it ends before {next}, {} of {count} were durable", version.durable));
+        return Err(format!("lost entries: the log ends before {next}, {} were durable but {count} remain", version.durable));
     }
+
     let found = match log.read_entries(first..next, u64::MAX) {
         Ok(found) => found,
         Err(LogError::NoSuchEntries { .. }) if first == next => Vec::new(),
@@ -201,7 +201,7 @@ fn fits(version: &Version, log: &Log) -> Result<usize, String> {
     };
     let expected = &version.entries[version.before(first)..count];
     if let Some((expected, found)) = expected.iter().zip(&found).find(|(expected, found)| expected != found) {
-        return Err(format!("another entry at {}: {} in {}", expected.id, found.id, expected.id.index));
+        return Err(format!("expected entry {}, found {} at index {}", expected.id, found.id, expected.id.index));
     }
     if expected.len() != found.len() {
         let next = RaftIndex(first.0 + u64::try_from(found.len()).expect("small"));
@@ -211,7 +211,7 @@ fn fits(version: &Version, log: &Log) -> Result<usize, String> {
     served(&version.entries[..count], log).map(|()| count)
 }
 
-/// Checks that clients read what the entries hold, from the first byte kept on.
+/// Checks that a consumer reads exactly the batches in `entries`, starting at the first locally stored offset.
 fn served(entries: &[StoredEntry], log: &Log) -> Result<(), String> {
     let (from, end) = (log.local_log_start_offset(), log.state().log_end_offset);
     let batches = entries.iter().filter(|entry| entry.base_offset >= from).filter_map(|entry| match &entry.body {
@@ -220,5 +220,5 @@ fn served(entries: &[StoredEntry], log: &Log) -> Result<(), String> {
     });
     let expected: Vec<Bytes> = batches.collect();
     let read = log.read_copy(from, usize::MAX, end).map_err(|error| format!("cannot be served: {error}"))?;
-    if read.slices.concat() == expected.concat() { Ok(()) } else { Err(format!("serves something else from {from}")) }
+    if read.slices.concat() == expected.concat() { Ok(()) } else { Err(format!("wrong data served from {from}")) }
 }

@@ -1,4 +1,4 @@
-//! The work of one life: what Raft and the broker ask of a log, at random. The model is told the answers.
+//! The workload of one process run: random log operations, like those of Raft and the broker. Their results are recorded in the model.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::model::Model;
 use crate::ids::{LogId, Offset, RaftIndex};
 use crate::sync::Mutex;
 
-/// The most steps of a life that stops cleanly.
+/// The maximum number of steps in a run that shuts down cleanly.
 const STEPS: u64 = 60;
 
 pub(super) struct Life<'a> {
@@ -39,8 +39,7 @@ fn is_ok(answer: &Answer) -> bool {
 }
 
 impl Life<'_> {
-    /// Works until the disk is gone or, if the life is to `stop` cleanly, for some steps. Returns whether it stopped
-    /// cleanly.
+    /// Runs random operations until the injected crash occurs or, if `stop` is set, for a limited number of steps. Returns whether the log was closed cleanly.
     pub(super) fn work(&mut self, stop: bool) -> Result<bool, String> {
         let steps = if stop { self.rng.below(STEPS) } else { 10 * STEPS };
         for _ in 0..steps {
@@ -48,7 +47,7 @@ impl Life<'_> {
             if self.disk.is_cut() {
                 return Ok(false);
             }
-            done.map_err(|error| format!("without a fault: {error}"))?;
+            done.map_err(|error| format!("failed without an injected fault: {error}"))?;
         }
         if stop {
             self.log.close_cleanly().map_err(|error| error.to_string())?;
@@ -119,7 +118,7 @@ impl Life<'_> {
         usize::try_from(self.rng.below(below)).expect("small")
     }
 
-    /// Flushes as the flusher does. Other work may come between the steps of a flush.
+    /// Flushes the way the flusher does, randomly interleaving other operations between the steps of the flush.
     fn flush(&mut self) -> Result<(), LogError> {
         let Some(plan) = self.log.begin_flush() else { return Ok(()) };
         self.say(|| format!("begin the flush of {}", plan.upto()));
@@ -165,7 +164,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// Picks an entry between two indexes, both included.
+    /// Picks a random entry with an index in `from..=to`.
     fn pick(&mut self, from: RaftIndex, to: RaftIndex) -> Option<LogId> {
         let span = to.0.checked_sub(from.0)?;
         let index = RaftIndex(from.0 + self.rng.below(span + 1));
@@ -183,7 +182,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// The last entry that is committed and durable.
+    /// Returns the last entry that is both committed and durable.
     fn stable(&self) -> Option<LogId> {
         let flushed = self.log.state().flushed?;
         self.model.committed.map(|committed| committed.min_index(flushed))
@@ -203,11 +202,11 @@ impl Life<'_> {
             place: Some(point.place),
             roll: point.ends_segment,
         };
-        // Checkpoints only go forward.
+        // Checkpoint indexes must increase.
         if self.model.checkpoints.iter().any(|before| before.id.index >= id.index) {
             return Ok(());
         }
-        self.say(|| format!("describe {id}"));
+        self.say(|| format!("checkpoint {id}"));
         self.model.checkpoints.push(checkpoint.clone());
         let (done, told) = answer();
         self.log.put_checkpoint(checkpoint, done)?;
@@ -222,7 +221,7 @@ impl Life<'_> {
 
     fn purge(&mut self) -> Result<(), LogError> {
         let first = self.log.state().purged.map_or(self.model.now.first(), |purged| purged.index.next());
-        // Purge no further than the newest durable checkpoint, at which a restart begins.
+        // Do not purge past the newest durable checkpoint, from which recovery starts.
         let upto = self.stable().min(self.model.described);
         let Some(id) = upto.and_then(|upto| self.pick(first, upto.index)) else { return Ok(()) };
         self.say(|| format!("purge to {id}"));
@@ -246,7 +245,7 @@ impl Life<'_> {
         }
     }
 
-    /// Receives another replica's snapshot from beyond the log's end: the log begins anew behind it.
+    /// Simulates receiving a snapshot past the end of the log, which resets the log to start after the snapshot.
     fn receive(&mut self) -> Result<(), LogError> {
         let last = self.log.state().last.unwrap_or_default();
         let id = LogId { term: self.model.term().next(), index: RaftIndex(last.index.0 + 1 + self.rng.below(20)) };
@@ -272,7 +271,7 @@ impl Life<'_> {
         if !is_ok(&told) {
             return Ok(());
         }
-        // From now on a restart would finish the rest.
+        // The snapshot is durable, so recovery would complete the purge after a crash.
         self.model.described = Some(id);
         self.model.purged_durable = self.model.purged_durable.max(Some(id));
         self.model.before.clear();

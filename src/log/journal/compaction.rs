@@ -1,8 +1,6 @@
-//! Compaction: a new file, with just the live values, takes the place of the journal's file.
+//! Journal compaction: replaces the journal file with a new file that contains only the live values.
 //!
-//! Meanwhile commits go on into the old file, which counts until the rename is durable. Their frames are added to the
-//! new file before the rename. So commits wait for the last step only, and a power cut at any moment leaves one of two
-//! files, each with everything that was acknowledged.
+//! During a compaction, commits continue to go to the old file, which remains authoritative until the rename is durable. Their frames are also appended to the new file before the rename. Commits therefore block only during the last step, and whichever file survives a power failure contains everything that was acknowledged.
 
 use std::io;
 
@@ -10,15 +8,15 @@ use crate::log::journal::Journal;
 use crate::log::journal::file::JournalFile;
 use crate::log::journal::state::Shared;
 
-/// A frame of the new file is closed at this size.
+/// The payload size at which a frame of the new file is finished.
 const FRAME_BYTES: usize = 1 << 20;
 
 impl Journal {
-    /// Writes the new file, if that saves enough, and lets it take the old one's place.
+    /// Writes a compacted journal file and swaps it in, if that would save enough space.
     pub(super) fn replace_file(&self) -> io::Result<()> {
         let (seq, groups) = {
             let mut file = self.file.lock();
-            // No commit has the file's lock now, so the groups are exactly what the file says.
+            // No commit is in progress while the file lock is held, so the in-memory state matches the file exactly.
             (file.begin_next(), self.queue().groups.share())
         };
         let live = in_frames(&groups, |_| Ok(()))?;
@@ -37,7 +35,7 @@ impl Journal {
         let mut next = JournalFile::create_next(self.disk.as_ref(), seq)?;
         in_frames(groups, |payload| next.write_frame(payload))?;
         next.sync()?;
-        // What was committed during the longest part. Commits then wait only for what comes during this one.
+        // Catch up on the frames committed during the bulk write, so that commits are blocked only while the last few frames are copied.
         let behind = self.file.lock().missing_in_next.replace(Vec::new()).unwrap_or_default();
         behind.iter().try_for_each(|payload| next.write_frame(payload))?;
         next.sync()?;
@@ -45,7 +43,7 @@ impl Journal {
     }
 }
 
-/// Encodes the groups, and passes each frame's payload to `write`. Returns the bytes of all payloads.
+/// Encodes the group states and passes each frame's payload to `write`. Returns the total payload size.
 fn in_frames(groups: &Shared, mut write: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<u64> {
     let (mut payload, mut bytes) = (Vec::new(), 0);
     let mut close = |payload: &mut Vec<u8>| {

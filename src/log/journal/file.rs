@@ -1,4 +1,4 @@
-//! The journal's file: creating it, reading it back, appending, and replacing it by a new one.
+//! The journal file: creation, recovery, appends, and replacement by a compacted file.
 
 use std::io;
 use std::sync::Arc;
@@ -13,49 +13,49 @@ use crate::log::journal::state::Groups;
 pub const JOURNAL: &str = "raft.journal";
 const NEW_JOURNAL: &str = "raft.journal.new";
 
-/// Space that is always allocated behind the last frame.
+/// The space that is always preallocated after the last frame.
 const RESERVE_BYTES: u64 = 1 << 20;
-/// By how much the allocation grows.
+/// The step by which the file's allocation grows.
 const STEP_BYTES: u64 = 4 << 20;
-/// What other records leave of the reserve to votes on a full disk.
+/// The part of the reserve that other records must leave for votes on a full disk.
 pub(super) const VOTES_BYTES: u64 = 256 << 10;
-/// How much less is tried each time when the disk has no room for the whole reserve.
+/// The step by which the requested reserve is reduced when the disk has no space for all of it.
 const RESERVE_STEP_BYTES: u64 = 64 << 10;
-/// Fewer dead bytes than this are not worth a compaction.
+/// The minimum number of obsolete bytes that justifies a compaction.
 const DEAD_BYTES: u64 = 4 << 20;
 
-/// Why a journal does not open.
+/// An error from creating or opening the journal.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// There is no journal, though the data directory has other content.
-    #[error("{JOURNAL} is missing; `ottla repair` says what can be done")]
+    /// The journal is missing although the data directory has other content.
+    #[error("{JOURNAL} is missing; run `ottla repair` to see the recovery options")]
     Missing,
-    /// There is a journal already.
-    #[error("{JOURNAL} exists already")]
+    /// The journal already exists.
+    #[error("{JOURNAL} already exists")]
     Exists,
-    /// A frame is damaged, and valid ones lie behind it.
-    #[error("{JOURNAL} is damaged at byte {position}, with valid data behind it; `ottla repair` says what can be done")]
+    /// A frame is corrupt and is followed by valid frames.
+    #[error("{JOURNAL} is corrupt at byte {position}, with valid data after it; run `ottla repair` to see the recovery options")]
     Damaged {
-        /// Where the first bad frame begins.
+        /// The file position of the first corrupt frame.
         position: u64,
     },
-    /// Another version of Ottla wrote it.
+    /// The journal has a format version that this version of Ottla cannot read.
     #[error("{JOURNAL} has format version {found}, this Ottla reads version {FORMAT_VERSION}")]
     Version {
-        /// The version it has.
+        /// The format version found in the file.
         found: u32,
     },
-    /// A newer version of Ottla wrote one of its records.
+    /// The journal contains a record written by a newer version of Ottla.
     #[error(
-        "{JOURNAL} has a record of kind {kind} at byte {position}: a newer version of Ottla wrote it; use that one"
+        "{JOURNAL} has a record of kind {kind} at byte {position}: a newer version of Ottla wrote it; use that version"
     )]
     Newer {
         /// The record's kind.
         kind: u8,
-        /// Where its frame begins.
+        /// The file position of the frame that contains the record.
         position: u64,
     },
-    /// The disk failed.
+    /// A disk operation failed.
     #[error("{JOURNAL}: {0}")]
     Io(#[from] io::Error),
 }
@@ -65,15 +65,15 @@ pub(super) struct JournalFile {
     file: Arc<dyn DiskFile>,
     end: u64,
     allocated: u64,
-    /// The number of the next frame.
+    /// The sequence number of the next frame.
     seq: u64,
-    /// From this length on, it is worth counting how much of the file is dead.
+    /// The file length at which to check again whether a compaction is worthwhile.
     check_at: u64,
-    /// As [`DEAD_BYTES`]; tests set less.
+    /// The compaction threshold. It is [`DEAD_BYTES`] unless a test lowers it.
     dead_bytes: u64,
-    /// While a new file is written: the payloads that were appended here since, and that it still lacks.
+    /// During a compaction, the payloads that were appended to this file and must still be copied to the new file.
     pub(super) missing_in_next: Option<Vec<Vec<u8>>>,
-    /// A write failed, or it is unknown which file has the journal's name: nothing is appended any more.
+    /// Whether appends are disabled, because a write failed or because it is unknown whether a compaction's rename took effect.
     broken: bool,
 }
 
@@ -94,29 +94,31 @@ impl JournalFile {
         })?;
         file.keep_open();
         remove_if_there(disk, NEW_JOURNAL)?;
-        // The page cache may hold more of the last process's writes than the device: sync, so that what is read is
-        // durable. After a sync that failed unnoticed the two differ: drop the cache, and read the device.
+
+        // Sync first, because the previous process may have left writes that exist only in the page cache. Then evict the cache and read from disk, because the two can differ after an unnoticed sync failure.
         file.sync()?;
         file.evict()?;
         let (mut groups, end, seq) = read(file.as_ref())?;
         groups.thin_all();
+
         let len = file.len()?;
         if len > end {
             file.set_len(end)?;
         }
         file.sync()?;
-        // The name, too: a crash may have come between a compaction's rename and its sync.
+        // Also sync the directory, in case of a crash between a compaction's rename and its directory sync.
         disk.sync_dir("")?;
+
         let mut journal = Self { end, allocated: end, ..Self::over(file, seq + 1) };
         match journal.extend(0) {
             Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error.into()),
-            // The disk is full. Each frame tries again to extend the reserve; votes have what is left of it.
+            // The disk is full. Votes use whatever part of the reserve is available, and each later frame retries the allocation.
             Err(_) => journal.reserve_what_there_is().map(|()| (journal, groups)).map_err(JournalError::from),
             Ok(()) => Ok((journal, groups)),
         }
     }
 
-    /// Reads what the journal holds, and changes nothing.
+    /// Reads the journal's contents without modifying the file.
     pub(in crate::log) fn look(disk: &dyn Disk) -> Result<Groups, JournalError> {
         let file = disk.open(JOURNAL, Open::ReadOnly).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => JournalError::Missing,
@@ -131,7 +133,7 @@ impl JournalFile {
         Self { file, end: 0, allocated: 0, seq, check_at, dead_bytes, missing_in_next: None, broken: false }
     }
 
-    /// Begins a new journal beside the present one, if any. Its frames are numbered from `seq` on.
+    /// Creates a new journal file under a temporary name. Its frames are numbered starting at `seq`.
     pub(super) fn create_next(disk: &dyn Disk, seq: u64) -> io::Result<Self> {
         remove_if_there(disk, NEW_JOURNAL)?;
         let file = disk.open(NEW_JOURNAL, Open::New)?;
@@ -143,7 +145,7 @@ impl JournalFile {
         Ok(new)
     }
 
-    /// Gives the new file the journal's name; durable on return. On `ErrorKind::StorageFull` nothing was renamed.
+    /// Renames the new file to the journal's name. The rename is durable on return. On `ErrorKind::StorageFull`, nothing was renamed.
     fn take_name(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.extend(0)?;
         self.sync()?;
@@ -151,7 +153,7 @@ impl JournalFile {
         disk.sync_dir("").map_err(fatal)
     }
 
-    /// Allocates space for the records and the whole reserve behind them. Returns whether the disk had room.
+    /// Allocates space for the records plus the full reserve. Returns `false` if the disk is full.
     pub(super) fn has_room_for(&mut self, records: &[&Record]) -> io::Result<bool> {
         match self.extend(encoded_bytes(records)) {
             Ok(()) => Ok(true),
@@ -160,7 +162,7 @@ impl JournalFile {
         }
     }
 
-    /// Whether the records fit into what is allocated, with `left` bytes to spare.
+    /// Returns whether the records fit into the allocated space with `left` bytes to spare.
     pub(super) fn fits(&self, records: &[&Record], left: u64) -> bool {
         self.end + encoded_bytes(records) + left <= self.allocated
     }
@@ -192,13 +194,13 @@ impl JournalFile {
         (self.dead_bytes, self.check_at) = (dead_bytes, 0);
     }
 
-    /// Begins to keep what is appended here for a new file. Returns the number of that file's first frame.
+    /// Starts buffering appended payloads for a compacted file. Returns the sequence number of that file's first frame.
     pub(super) fn begin_next(&mut self) -> u64 {
         self.missing_in_next = Some(Vec::new());
         self.seq
     }
 
-    /// Whether a new file saves enough, given the `live` bytes in this one. If not, puts off the next check.
+    /// Returns whether a compaction would save enough space, given that `live` bytes are still in use. If not, postpones the next check.
     pub(super) fn is_mostly_dead(&mut self, live: u64) -> bool {
         let most = live + self.dead_bytes.max(2 * live);
         if self.end <= most {
@@ -207,7 +209,7 @@ impl JournalFile {
         self.end > most
     }
 
-    /// Adds what the new file lacks, and lets it take this one's place. On `ErrorKind::StorageFull` this one stays.
+    /// Appends the buffered payloads to the new file and swaps it in. On `ErrorKind::StorageFull`, the current file stays in use.
     pub(super) fn replace_by(&mut self, mut next: Self, disk: &dyn Disk) -> io::Result<()> {
         if self.broken {
             return Err(failed_before());
@@ -222,7 +224,7 @@ impl JournalFile {
         Ok(())
     }
 
-    /// Goes on with this file, since the disk has no room for the new one.
+    /// Aborts a compaction because the disk has no space for the new file. The current file stays in use.
     pub(super) fn give_up_next(&mut self, disk: &dyn Disk) -> io::Result<()> {
         (self.missing_in_next, self.check_at) = (None, self.end + self.dead_bytes);
         remove_if_there(disk, NEW_JOURNAL)
@@ -244,7 +246,7 @@ impl JournalFile {
         Ok(())
     }
 
-    /// Allocates as much of the reserve as a full disk has room for, or as the last process had allocated.
+    /// Allocates as much of the reserve as possible on a full disk, including any space that the previous process had allocated.
     fn reserve_what_there_is(&mut self) -> io::Result<()> {
         for bytes in (1..RESERVE_BYTES / RESERVE_STEP_BYTES).rev().map(|steps| steps * RESERVE_STEP_BYTES) {
             match self.file.allocate(self.end, bytes) {
@@ -259,7 +261,7 @@ impl JournalFile {
         Ok(())
     }
 
-    /// Makes sure that `bytes` bytes and the reserve behind them are allocated.
+    /// Ensures that space is allocated for `bytes` more bytes plus the reserve.
     fn extend(&mut self, bytes: u64) -> io::Result<()> {
         let needed = self.end + bytes + RESERVE_BYTES;
         if needed <= self.allocated {
@@ -278,7 +280,7 @@ impl JournalFile {
     }
 }
 
-/// Folds all frames but a torn last one. Also returns where the last one ends, and its number.
+/// Replays all frames except a torn last frame. Returns the group states, and the end position and sequence number of the last valid frame.
 fn read(file: &dyn DiskFile) -> Result<(Groups, u64, u64), JournalError> {
     let len = file.len()?;
     let (mut groups, mut end, mut seq) = (Groups::default(), 0, None);
@@ -298,7 +300,8 @@ fn read(file: &dyn DiskFile) -> Result<(Groups, u64, u64), JournalError> {
         records.into_iter().for_each(|record| groups.apply(record));
         (end, seq) = (next, Some(found));
     }
-    // A file gets this name only after its first frame is durable.
+
+    // The file is renamed to the journal's name only after its first frame is durable, so a missing first frame is corruption.
     let Some(seq) = seq else { return Err(JournalError::Damaged { position: 0 }) };
     if later_frame(file, end + ALIGN, len, seq)? {
         return Err(JournalError::Damaged { position: end });
@@ -306,7 +309,7 @@ fn read(file: &dyn DiskFile) -> Result<(Groups, u64, u64), JournalError> {
     Ok((groups, end, seq))
 }
 
-/// An upper bound of the size of a frame with these records.
+/// Returns an upper bound on the size of a frame with these records.
 fn encoded_bytes(records: &[&Record]) -> u64 {
     let mut payload = Vec::new();
     records.iter().for_each(|record| record.encode(&mut payload));
@@ -317,8 +320,7 @@ pub(super) fn failed_before() -> io::Error {
     io::Error::other("the journal stopped after an earlier failed write")
 }
 
-/// Makes an error final, since it is unknown what the device holds: not even a full disk may look like an error to go
-/// on from.
+/// Wraps an error as fatal, because the file's contents on disk are now unknown. The error kind is dropped so that not even a full disk looks recoverable.
 fn fatal(error: io::Error) -> io::Error {
     io::Error::other(format!("{JOURNAL}: {error}"))
 }

@@ -1,8 +1,6 @@
-//! The journal's bytes: frames, and the records in them.
+//! The journal's on-disk format: frames and the records in them.
 //!
-//! A frame is `magic "OTJF", CRC-32C of what follows it, payload length, sequence number, payload`, big-endian, padded
-//! with zeros to 512 bytes, so that writing a frame never touches a sector that holds an earlier one. Sequence numbers
-//! rise by one.
+//! A frame consists of the magic `OTJF`, a CRC-32C of the remaining fields, the payload length, a sequence number and the payload. Integers are big-endian. Each frame is zero-padded to a multiple of 512 bytes, so that writing it never touches a sector of an earlier frame. Sequence numbers are consecutive.
 
 use std::io;
 use std::sync::Arc;
@@ -17,22 +15,22 @@ use crate::log::disk::DiskFile;
 use crate::protocol::batch::crc32c;
 use crate::sync::{holds, order};
 
-/// The format version of journal, segment and index files. It is in the journal's first frame.
+/// The format version of journal, segment and index files. It is stored in the journal's first frame.
 pub const FORMAT_VERSION: u32 = 1;
-/// Frames begin at multiples of this.
+/// The alignment of frames in the file, in bytes.
 pub(super) const ALIGN: u64 = 512;
 const ALIGN_BYTES: usize = 512;
 const HEADER_BYTES: usize = 20;
 const MAGIC: [u8; 4] = *b"OTJF";
 
-/// One thing that the journal remembers.
+/// A record in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record {
     Format(u32),
     Group(PartitionId, Change),
 }
 
-/// What changed for one group.
+/// An update to one group's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Vote(Bytes),
@@ -44,10 +42,10 @@ pub(super) enum Change {
     Removed,
 }
 
-/// Why the records of a frame cannot be read.
+/// An error from decoding the records of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DecodeError {
-    /// No version writes such bytes.
+    /// The bytes are not a valid record in any version.
     Malformed,
     /// A newer version wrote a record of this kind.
     Newer(u8),
@@ -59,7 +57,7 @@ impl From<Malformed> for DecodeError {
     }
 }
 
-/// What stands at a position of the file.
+/// The result of reading a frame at a file position.
 pub(super) enum Found {
     Frame { seq: u64, payload: Bytes, next: u64 },
     Nothing,
@@ -67,7 +65,7 @@ pub(super) enum Found {
 
 impl Record {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        debug_assert!(!holds::<order::Journal>(), "a record is encoded while all wait who put or ask something");
+        debug_assert!(!holds::<order::Journal>(), "records must not be encoded while the journal queue is locked");
         let (tag, group) = match self {
             Self::Format(version) => {
                 out.put_u8(1);
@@ -129,7 +127,7 @@ impl Record {
 /// Encodes a frame, padding included.
 pub(super) fn encode_frame(seq: u64, payload: &[u8]) -> Vec<u8> {
     let mut covered = Vec::with_capacity(12);
-    covered.put_u32(u32::try_from(payload.len()).expect("a frame is bounded by its writer"));
+    covered.put_u32(u32::try_from(payload.len()).expect("a frame payload is smaller than 4 GiB"));
     covered.put_u64(seq);
     let mut out = Vec::with_capacity((HEADER_BYTES + payload.len()).next_multiple_of(ALIGN_BYTES));
     out.extend_from_slice(&MAGIC);
@@ -140,7 +138,7 @@ pub(super) fn encode_frame(seq: u64, payload: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Reads the frame at `pos` of a file that is `file_len` long.
+/// Reads the frame at `pos` in a file of `file_len` bytes.
 pub(super) fn read_frame(file: &dyn DiskFile, pos: u64, file_len: u64) -> io::Result<Found> {
     let mut header = [0; HEADER_BYTES];
     if file.read_at(pos, &mut header)? < HEADER_BYTES || header[0..4] != MAGIC {
@@ -150,6 +148,7 @@ pub(super) fn read_frame(file: &dyn DiskFile, pos: u64, file_len: u64) -> io::Re
     let (Ok(crc), Ok(len), Ok(seq)) = (fields.u32(), fields.u32(), fields.u64()) else {
         return Ok(Found::Nothing);
     };
+
     let body = pos + 20;
     if u64::from(len) > file_len.saturating_sub(body) {
         return Ok(Found::Nothing);
@@ -163,7 +162,7 @@ pub(super) fn read_frame(file: &dyn DiskFile, pos: u64, file_len: u64) -> io::Re
     Ok(Found::Frame { seq, payload: payload.into(), next })
 }
 
-/// Whether a valid frame with a number above `seq` lies at or behind `pos`.
+/// Returns whether there is a valid frame with a sequence number above `seq` at or after `pos`.
 pub(super) fn later_frame(file: &dyn DiskFile, pos: u64, file_len: u64, seq: u64) -> io::Result<bool> {
     let mut pos = pos;
     while pos < file_len {

@@ -1,4 +1,4 @@
-//! The journal under a scheduler that explores interleavings: votes that were reported durable survive a power cut.
+//! Explores thread interleavings of the journal, checking that votes reported as durable survive a power failure.
 
 #![allow(clippy::unwrap_used)]
 
@@ -40,10 +40,10 @@ fn votes_are_kept(compact_above: Option<u64>) {
                         let known = again.group(id).vote.unwrap()[0];
                         assert!(
                             known >= vote,
-                            "durable-before-named: vote {vote} is said to be durable, {known} is known"
+                            "durable-before-named: vote {vote} was reported as durable, but the journal has vote {known}"
                         );
                         let mut told = told.lock();
-                        assert_eq!(*told + 1, vote, "in the order of the calls");
+                        assert_eq!(*told + 1, vote, "votes complete in call order");
                         *told = vote;
                     };
                     journal.put_committed(id, LogId { term: Term(1), index: RaftIndex(vote.into()) });

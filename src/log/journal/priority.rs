@@ -1,4 +1,4 @@
-//! What the journal writes when the disk is full: the less is left of its reserve, the fewer kinds of records.
+//! Decides which records the journal writes on a full disk. As the reserve shrinks, fewer kinds of records are written.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -6,21 +6,21 @@ use crate::ids::PartitionId;
 use crate::log::journal::file::VOTES_BYTES;
 use crate::log::journal::frame::{Change, Record};
 
-/// Which records of a frame are written.
+/// The class of records that are included in a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// All.
+    /// All records.
     All,
-    /// All but marks and committed indexes. These may be old, and thousands of groups put new ones each second.
+    /// All records except flushed marks and committed indexes, which are allowed to be stale and which thousands of groups update every second.
     Checkpoints,
-    /// Votes, removals, and raft cuts. Files can be deleted only after the cut behind them is written.
+    /// Votes, group removals and purge points. Segment files can be deleted only after the purge point that covers them is written.
     Cuts,
-    /// Votes and removals.
+    /// Only votes and group removals.
     Votes,
 }
 
 impl Priority {
-    /// What may be written on a full disk, most records first, and how many bytes of the reserve each must leave.
+    /// The classes to try on a full disk, most inclusive first, each with the number of reserve bytes that it must leave free.
     pub(super) const ON_FULL_DISK: [(Self, u64); 4] =
         [(Self::All, VOTES_BYTES), (Self::Checkpoints, VOTES_BYTES), (Self::Cuts, VOTES_BYTES / 2), (Self::Votes, 0)];
 
@@ -35,10 +35,10 @@ impl Priority {
     }
 }
 
-/// How many removed groups are remembered. Late values for a group come soon after its removal.
+/// The number of removed groups to track. A bound is safe because late updates arrive soon after the removal.
 const REMOVED_MAX: usize = 1 << 16;
 
-/// The groups removed last. Tasks that were writing to such a group may still put values, which must not be taken.
+/// The most recently removed groups. Tasks that were writing to such a group may still submit updates, which must be discarded.
 #[derive(Debug, Default)]
 pub(super) struct Removed {
     ids: BTreeSet<PartitionId>,
@@ -61,7 +61,7 @@ impl Removed {
         }
     }
 
-    /// Forgets that a group was removed, since it exists again.
+    /// Clears a group's removed status, because the group has been re-created.
     pub(super) fn forget(&mut self, id: PartitionId) {
         self.ids.remove(&id);
     }

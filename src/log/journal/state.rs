@@ -1,4 +1,4 @@
-//! What the journal remembers of each group. Records are folded in the same way when written and when read back.
+//! The journal's in-memory state for each group. Records are applied in the same way when they are written and when they are replayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,61 +11,58 @@ use crate::log::cleaned::manifest::Manifest;
 use crate::log::epochs::EpochTable;
 use crate::log::journal::frame::{Change, Record};
 
-/// Into how many parts the kept checkpoints of rolls divide a log. It is purged up to one of them, so retention frees
-/// space at most one part late.
+/// The minimum number of parts into which the retained roll checkpoints divide a log. A log can only be purged up to a retained checkpoint, so freeing disk space lags retention by at most one part.
 const PARTS: u64 = 8;
-/// Logs with small checkpoints have more parts: as many as fit into these bytes.
+/// The size budget for a log's roll checkpoints. A log with small checkpoints is divided into as many parts as this budget allows.
 const PARTS_BYTES: u64 = 32 << 10;
 
-/// For each segment of a log, in order: the index behind its last entry, and the bytes of the log up to there.
+/// For each segment of a log, in order: the index after its last entry, and the cumulative log size at that point.
 pub(super) type Sizes = [(RaftIndex, u64)];
 
-/// What is remembered of one group.
+/// The state that the journal stores for one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupState {
-    /// The last vote saved (the raft layer's bytes).
+    /// The last saved vote, encoded by the Raft layer.
     pub vote: Option<Bytes>,
-    /// An index known to be committed. It may lag, but it never names an entry that was not synced.
+    /// An entry known to be committed. It may be stale, but it never refers to an unsynced entry.
     pub committed: Option<LogId>,
-    /// The raft cut: the last entry purged.
+    /// The last purged entry.
     pub purged: Option<LogId>,
-    /// A point up to which the log's files were synced.
+    /// The flushed mark: a position up to which the log's files were synced.
     pub mark: Option<FlushedPoint>,
-    /// Sorted by index. A restart begins at the newest. The others are of rolls: the one that a lagging follower is
-    /// sent now, and some to send when log start has moved. Their number does not depend on the log's length.
+    /// The retained checkpoints, sorted by index. Recovery starts from the newest. The others are roll checkpoints: the one that is currently sent to lagging followers, and some to send after the log start offset advances. Their number does not depend on the length of the log.
     pub checkpoints: Vec<Checkpoint>,
-    /// The cleaned segments, if the log was ever cleaned.
+    /// The manifest of cleaned segments, if the log has ever been compacted.
     pub(in crate::log) cleaned: Option<Arc<Manifest>>,
-    /// The highest log start for which a snapshot was asked for.
+    /// The highest log start offset for which a snapshot has been requested.
     snapshot_log_start: Offset,
 }
 
 impl GroupState {
-    /// Returns the checkpoint at which a restart begins.
+    /// Returns the newest checkpoint, from which recovery starts.
     #[must_use]
     pub fn checkpoint(&self) -> Option<&Checkpoint> {
         self.checkpoints.last()
     }
 
-    /// The terms that the newest checkpoint knows, and up to which entry.
+    /// Returns the newest checkpoint's epoch table and the last index that it covers.
     pub(in crate::log) fn terms(&self) -> Option<(EpochTable, RaftIndex)> {
         let checkpoint = self.checkpoint()?;
         Some((EpochTable::new(checkpoint.epochs.clone())?, checkpoint.id.index))
     }
 
-    /// Finds the last roll at or below log start, and has it kept: see `Journal::snapshot`.
+    /// Returns the last roll checkpoint at or below `log_start`, and protects it from pruning. See `Journal::snapshot`.
     pub(super) fn snapshot(&mut self, log_start: Offset) -> Option<&Checkpoint> {
         self.snapshot_log_start = self.snapshot_log_start.max(log_start);
         self.checkpoints.iter().rev().find(|it| it.roll && it.next_offset <= log_start)
     }
 
-    /// The last entry of another replica's snapshot, if a restart begins with one.
+    /// Returns the id of the newest checkpoint, if that checkpoint is a snapshot received from another replica.
     pub(in crate::log) fn received(&self) -> Option<LogId> {
         self.checkpoint().filter(|it| it.place.is_none()).map(|it| it.id)
     }
 
-    /// The raft cut. Another replica's snapshot cuts the log, too: entries before it may be of another history, and a
-    /// crash may have come between the records of the snapshot and of the cut.
+    /// Returns the effective purge point. A snapshot received from another replica also counts as a purge, because earlier entries may belong to a divergent history, and a crash may have occurred after the snapshot was recorded but before the purge was.
     pub(in crate::log) fn cut(&self) -> Option<LogId> {
         let received = self.received();
         if received.map(|id| id.index) > self.purged.map(|id| id.index) { received } else { self.purged }
@@ -86,7 +83,7 @@ impl GroupState {
     fn add(&mut self, checkpoint: Checkpoint) {
         let at = self.checkpoints.partition_point(|it| it.id.index < checkpoint.id.index);
         match self.checkpoints.get_mut(at).filter(|it| it.id.index == checkpoint.id.index) {
-            // A checkpoint of a roll stays one when another for the same entry takes its place.
+            // Preserve the `roll` flag when a checkpoint is replaced by another one for the same entry.
             Some(same) => {
                 let roll = same.roll || checkpoint.roll;
                 *same = Checkpoint { roll, ..checkpoint };
@@ -96,25 +93,25 @@ impl GroupState {
         self.prune();
     }
 
-    /// The highest log start known: checkpoints that were captured before it moved may come later.
+    /// Returns the highest known log start offset. The newest checkpoint alone is not enough, because it may have been captured before the offset advanced.
     fn log_start(&self) -> Offset {
         self.checkpoints.last().map_or(self.snapshot_log_start, |newest| newest.log_start.max(self.snapshot_log_start))
     }
 
-    /// The roll whose checkpoint is sent to a follower that lacks deleted entries. The log is purged up to it next.
+    /// Returns the index of the roll checkpoint that is sent to a follower that needs deleted entries. The next purge goes up to this index.
     fn snapshot_roll(&self) -> Option<RaftIndex> {
         let (log_start, cut) = (self.log_start(), self.purged.map(|cut| cut.index));
         let is_below = |it: &&Checkpoint| it.next_offset <= log_start || Some(it.id.index) <= cut;
         self.checkpoints.iter().rev().filter(|it| it.roll).find(is_below).map(|it| it.id.index)
     }
 
-    /// Keeps the newest checkpoint, and the rolls from the one on that a lagging follower is sent.
+    /// Drops all checkpoints except the newest one and the roll checkpoints from the current snapshot onward.
     fn prune(&mut self) {
         let Some(newest) = self.checkpoints.last() else { return };
         let (index, received) = (newest.id.index, newest.place.is_none());
         let (sent, cut) = (self.snapshot_roll(), self.purged.map(|cut| cut.index));
         self.checkpoints.retain(|it| {
-            // The one at the raft cut stays, too: a start needs it until the next cut is durable.
+            // Also keep the checkpoint at the purge point, which recovery needs until the next purge is durable.
             let may_be_sent = it.roll && (Some(it.id.index) >= sent || Some(it.id.index) == cut);
             it.id.index == index || (may_be_sent && !received)
         });
@@ -124,16 +121,18 @@ impl GroupState {
         self.checkpoints.last().map_or(PARTS, |newest| (PARTS_BYTES / newest.bytes()).max(PARTS))
     }
 
-    /// Drops rolls whose neighbours are no further apart than one part of the log. Distance is in bytes, since that is
-    /// what retention frees. Without `sizes` it is in offsets, and rolls are dropped only if there are far too many: an
-    /// earlier version kept all. Not to be called while records are read back: the raft cut may come later, and the
-    /// roll at the cut is needed.
+    /// Drops each roll checkpoint whose neighbors are at most one part of the log apart.
+    ///
+    /// Distance is measured in bytes, because retention frees bytes. Without `sizes` it is measured in offsets, and checkpoints are dropped only if there are far too many, as in a journal from an earlier version that kept them all.
+    ///
+    /// Must not be called during replay, because a later record may set a purge point whose checkpoint is still needed.
     pub(super) fn thin(&mut self, sizes: Option<&Sizes>) {
         self.prune();
         let most = usize::try_from(2 * self.parts() + 2).unwrap_or(usize::MAX);
         if sizes.is_none() && self.checkpoints.len() <= most {
             return;
         }
+
         let before = |it: &Checkpoint| match sizes {
             Some(sizes) => {
                 let ended = sizes.partition_point(|(next, _)| *next <= it.id.index.next());
@@ -145,6 +144,7 @@ impl GroupState {
         let (Some(newest), Some((_, first))) = (self.checkpoints.last(), rolls.first().copied()) else { return };
         let begin = if sizes.is_some() { first } else { u64::try_from(self.log_start().0).unwrap_or(0) };
         let apart = before(newest).saturating_sub(begin) / self.parts();
+
         let (mut kept, mut gone, sent) = (first, BTreeSet::new(), self.snapshot_roll());
         for pair in rolls.windows(2).skip(1) {
             let [(index, at), (_, behind)] = [pair[0], pair[1]];
@@ -157,7 +157,7 @@ impl GroupState {
         self.checkpoints.retain(|it| !gone.contains(&it.id.index));
     }
 
-    /// The whole state as records, from which it can be read back.
+    /// Returns the records from which this state can be rebuilt.
     pub(super) fn records(&self, group: PartitionId) -> Vec<Record> {
         let vote = self.vote.clone().map(Change::Vote);
         let committed = self.committed.map(Change::Committed);
@@ -170,10 +170,10 @@ impl GroupState {
     }
 }
 
-/// The states of all groups at one moment.
+/// A point-in-time view of the states of all groups.
 pub(super) type Shared = Vec<(PartitionId, Arc<GroupState>)>;
 
-/// The states of all groups of a data directory. Sharing them costs little.
+/// The states of all groups in a data directory. Each is behind an `Arc`, so taking a snapshot is cheap.
 #[derive(Debug, Default)]
 pub(super) struct Groups(pub(super) BTreeMap<PartitionId, Arc<GroupState>>);
 
@@ -194,8 +194,7 @@ impl Groups {
         }
     }
 
-    /// Thins out the checkpoints of all groups when all records are read back. Copies the bytes that stay, since they
-    /// are slices that keep whole frames in memory.
+    /// Thins out the checkpoints of all groups after replay. Also copies the retained bytes, which are slices that would otherwise keep entire frames in memory.
     pub(super) fn thin_all(&mut self) {
         for state in self.0.values_mut().map(Arc::make_mut) {
             state.thin(None);
@@ -211,7 +210,7 @@ impl Groups {
     }
 }
 
-/// Values that are written with the next frame but do not cause one. Only the newest of each kind waits.
+/// Values that are written with the next frame but do not trigger one. Only the latest value of each kind is kept per group.
 #[derive(Debug, Default)]
 pub(super) struct Deferred(BTreeMap<PartitionId, Waiting>);
 
@@ -235,7 +234,7 @@ impl Deferred {
         self.0.entry(group).or_default().mark = Some(mark);
     }
 
-    /// Lets a value wait again that could not be written, unless a newer one waits.
+    /// Requeues a value that could not be written, unless a newer value is already queued.
     pub(super) fn put_back(&mut self, group: PartitionId, change: &Change) {
         let waiting = self.0.entry(group).or_default();
         match change {
@@ -269,7 +268,7 @@ impl Deferred {
 }
 
 impl Waiting {
-    /// A group's state with the waiting values in it.
+    /// Returns `state` with the pending values applied on top.
     pub(super) fn over(self, mut state: GroupState) -> GroupState {
         state.committed = self.committed.or(state.committed);
         state.purged = self.purged.or(state.purged);

@@ -164,12 +164,12 @@ fn a_torn_last_frame_is_cut_and_a_bad_one_before_it_refuses() {
     assert_eq!(whole, 5 * 512, "each frame has sectors of its own");
     let torn = disk.after_power_cut();
     torn.flip_bit(JOURNAL, whole - 512 + 30, 3).expect("there");
-    let journal = Journal::open(shared(&torn)).expect("a torn tail is cut");
+    let journal = Journal::open(shared(&torn)).expect("a torn tail is truncated");
     assert_eq!(journal.group(GROUP).vote, Some(Bytes::from_static(&[2])));
     journal.put_vote(GROUP, Bytes::from_static(b"on"), ignore());
     let damaged = torn.after_power_cut();
     damaged.flip_bit(JOURNAL, 512 + 30, 3).expect("there");
-    let error = Journal::open(shared(&damaged)).expect_err("valid frames lie behind the bad one");
+    let error = Journal::open(shared(&damaged)).expect_err("valid frames follow the corrupt one");
     assert!(matches!(error, JournalError::Damaged { position: 512 }), "{error}");
     assert!(error.to_string().contains("ottla repair"), "{error}");
 }
@@ -196,7 +196,7 @@ fn a_record_of_a_newer_version_is_no_damage() {
     let file = disk.open(JOURNAL, Open::Existing).expect("there");
     let frame = super::frame::encode_frame(1, b"\x2awhat only that one can read");
     file.write_at(512, &[io::IoSlice::new(&frame)]).expect("written");
-    let error = Journal::open(shared(&disk)).expect_err("it says what this one does not know");
+    let error = Journal::open(shared(&disk)).expect_err("the record kind is unknown");
     assert!(matches!(error, JournalError::Newer { kind: 42, position: 512 }), "{error}");
 }
 
@@ -227,11 +227,11 @@ fn votes_are_durable_while_a_compaction_is_under_way() {
     let (results, syncs) = (Results::default(), AtomicU32::new(0));
     let (voter, told) = (Arc::downgrade(&journal), Arc::clone(&results));
     disk.skip_syncs(move |_, path| {
-        // The third sync runs under the file's lock, for which commits wait.
+        // The third sync runs under the file lock, which blocks commits, so vote only during the first two.
         let number = if path == "raft.journal.new" { syncs.fetch_add(1, Ordering::Relaxed) } else { 2 };
         if let Some(journal) = voter.upgrade().filter(|_| number < 2) {
             journal.put_vote(GROUP, Bytes::from(vec![u8::try_from(number).expect("small")]), note(&told, number));
-            assert!(acknowledged(&told).contains(&number), "a vote waits until all that is remembered is written");
+            assert!(acknowledged(&told).contains(&number), "the vote was blocked by the compaction");
         }
         false
     });
@@ -281,10 +281,10 @@ fn votes_are_written_on_a_full_disk_and_checkpoints_refused() {
     assert_eq!(refused, Err(io::ErrorKind::StorageFull));
     disk.set_capacity(None);
     journal.put_checkpoint(GROUP, checkpoint(6, 60, 0, false), note(&results, 500));
-    assert_eq!(acknowledged(&results).last(), Some(&500), "there is room again");
+    assert_eq!(acknowledged(&results).last(), Some(&500), "there is space again");
 }
 
-/// Puts a mark and a committed index for each of thousands of partitions.
+/// Queues a flushed mark and a committed index for each of 4000 partitions.
 fn put_lazily(journal: &Arc<Journal>, round: u64) {
     for partition in 0..4000 {
         let group = PartitionId { partition: PartitionIndex(partition), ..OTHER };
@@ -309,8 +309,8 @@ fn lazy_values_of_thousands_of_groups_leave_votes_their_room_on_a_full_disk() {
     }
     assert_eq!(acknowledged(&results), (0..400).collect::<Vec<_>>());
     let state = journal.group(OTHER);
-    assert_eq!((state.committed, journal.group(GROUP).purged), (Some(id(1, 39)), Some(id(1, 39))), "they wait");
-    // The values are written when there is room again.
+    assert_eq!((state.committed, journal.group(GROUP).purged), (Some(id(1, 39)), Some(id(1, 39))), "the values stay queued");
+    // The queued values are written once there is space again.
     disk.set_capacity(None);
     journal.sync_all(ignore());
     let again = Journal::open(shared(&disk.after_power_cut())).expect("whole");
@@ -324,7 +324,7 @@ fn what_is_left_of_the_reserve_is_there_for_votes_after_a_restart_on_a_full_disk
     disk.set_capacity(Some(0));
     let results = Results::default();
     (0..3).for_each(|number| journal.put_vote(GROUP, Bytes::from(vec![1; 1 << 20]), note(&results, number)));
-    assert_eq!(acknowledged(&results), [0, 1, 2], "some of what was allocated ahead is used");
+    assert_eq!(acknowledged(&results), [0, 1, 2], "the votes use part of the preallocated space");
     let journal = Journal::open(shared(&disk.crash_process())).expect("whole");
     (3..100).for_each(|number| journal.put_vote(GROUP, Bytes::from_static(b"vote"), note(&results, number)));
     assert_eq!(acknowledged(&results), (0..100).collect::<Vec<_>>());
@@ -362,17 +362,17 @@ fn kept_are_the_newest_checkpoint_and_those_of_rolls_that_can_be_sent() {
     assert_eq!(put(15, 150, 0, false), [10, 15]);
     assert_eq!(put(20, 200, 0, true), [10, 20]);
     assert_eq!(put(25, 250, 0, false), [10, 20, 25]);
-    assert_eq!(put(30, 300, 230, true), [20, 30], "the last at or below log start stays");
+    assert_eq!(put(30, 300, 230, true), [20, 30], "the last roll checkpoint at or below the log start offset is kept");
     assert_eq!(put(30, 300, 230, false), [20, 30], "the same entry again");
     assert_eq!(state.snapshot(Offset(299)).map(|it| it.id.index.0), Some(20));
     assert_eq!(state.snapshot(Offset(300)).map(|it| it.id.index.0), Some(30));
     assert_eq!(state.snapshot(Offset(199)), None);
     let received = Checkpoint { place: None, ..checkpoint(90, 900, 900, true) };
     state.apply(Change::Checkpoint(Box::new(received)));
-    assert_eq!(state.checkpoints.len(), 1, "this log begins anew there");
+    assert_eq!(state.checkpoints.len(), 1, "a received snapshot resets the log");
 }
 
-/// The checkpoint of a roll after each hundred records, with so many bytes of machine state.
+/// Returns the checkpoint of the given roll in a log that rolls every 100 records, with `machine_bytes` bytes of state machine data.
 fn roll(number: u64, log_start: u64, machine_bytes: usize) -> Checkpoint {
     let offset = |number: u64| i64::try_from(number * 100).expect("small");
     let machine = Bytes::from(vec![u8::try_from(number % 251).expect("small"); machine_bytes]);
@@ -417,7 +417,7 @@ fn a_log_can_be_cut_close_to_its_start_wherever_that_is() {
     }
 }
 
-/// Retention frees bytes, and records may be of any size.
+/// Checkpoints must be spaced by bytes rather than offsets, because retention frees bytes and record sizes vary.
 #[test]
 fn a_log_can_be_cut_close_to_its_start_whatever_size_its_records_have() {
     const MIB: u64 = 1 << 20;
@@ -430,7 +430,7 @@ fn a_log_can_be_cut_close_to_its_start_whatever_size_its_records_have() {
         sizes.push((roll.id.index.next(), number * MIB));
         state.apply(Change::Checkpoint(Box::new(roll)));
         state.thin(Some(&sizes));
-        // A second checkpoint in the same frame, or one that is not for a roll, comes without sizes.
+        // A second checkpoint in the same frame, or one that is not a roll checkpoint, is thinned without segment sizes.
         state.thin(None);
     }
     assert!(state.checkpoints.len() <= 18, "{} are held", state.checkpoints.len());
@@ -446,10 +446,10 @@ fn the_state_at_which_a_log_may_be_cut_is_kept() {
         numbers.for_each(|number| journal.put_checkpoint(GROUP, roll(number, 0, 10_000), ignore()));
     };
     put(1..=40);
-    // The newest of those that later rolls push out, unless they may be sent.
+    // Pick the newest checkpoint that later rolls would evict if it were not in use as a snapshot.
     let log_start = journal.group(GROUP).checkpoints.iter().rev().nth(2).expect("some are kept").next_offset;
     let sent = journal.snapshot(GROUP, log_start).expect("there is one");
-    // These were captured before log start moved.
+    // These checkpoints were captured before the log start offset advanced.
     put(41..=400);
     assert_eq!(journal.snapshot(GROUP, log_start), Some(sent.clone()));
     journal.put_purged(GROUP, sent.id);
@@ -460,8 +460,7 @@ fn the_state_at_which_a_log_may_be_cut_is_kept() {
     assert_eq!(journal.snapshot(GROUP, log_start), Some(sent));
 }
 
-/// The old cut is needed until the new one is durable. From then on a follower without data needs the state at the new
-/// one.
+/// The checkpoint at the old purge point is needed until the new purge is durable. After that, an empty follower needs the checkpoint at the new purge point.
 #[test]
 fn the_state_at_the_next_cut_is_kept_beside_that_at_the_last_one() {
     let mut state = GroupState::default();
@@ -475,7 +474,7 @@ fn the_state_at_the_next_cut_is_kept_beside_that_at_the_last_one() {
     let sent = state.snapshot(log_start).expect("there is one").id;
     for number in 41..=400 {
         add(&mut state, number);
-        assert!(state.checkpoints.iter().any(|it| it.id == sent), "{sent} was given up at roll {number}");
+        assert!(state.checkpoints.iter().any(|it| it.id == sent), "{sent} was dropped at roll {number}");
     }
 }
 
@@ -489,7 +488,7 @@ fn a_journal_with_a_checkpoint_for_every_roll_is_read_and_the_most_are_dropped()
     for number in 1..=200 {
         Record::Group(GROUP, Change::Checkpoint(Box::new(roll(number, 0, 10_000)))).encode(&mut payload);
     }
-    // The log was cut at the third, and log start had moved to the fifth.
+    // The log was purged up to the third roll.
     Record::Group(GROUP, Change::Purged(roll(3, 0, 0).id)).encode(&mut payload);
     file.write_at(512, &[io::IoSlice::new(&super::frame::encode_frame(1, &payload))]).expect("written");
     let (_, groups) = JournalFile::open(&disk).expect("whole");
@@ -497,10 +496,10 @@ fn a_journal_with_a_checkpoint_for_every_roll_is_read_and_the_most_are_dropped()
     assert!(state.checkpoints.len() <= 18, "{} are held", state.checkpoints.len());
     assert_eq!(state.checkpoint(), Some(&roll(200, 0, 10_000)));
     assert_eq!(state.checkpoints[0], roll(3, 0, 10_000));
-    assert!(state.vote.as_ref().is_some_and(Bytes::is_unique), "the frame is not kept for it");
+    assert!(state.vote.as_ref().is_some_and(Bytes::is_unique), "the vote does not keep its frame in memory");
 }
 
-/// Whether votes acknowledged before a power cut at any operation are there after it, and the journal opens.
+/// Simulates a power failure at each disk operation in turn. Returns whether the journal always reopens with all acknowledged votes.
 fn votes_survive(seed: u64, prepare: impl Fn(&MemDisk)) -> bool {
     let run = |cut: Option<u64>| {
         let disk = MemDisk::queued().seeded(seed);
@@ -535,7 +534,7 @@ fn votes_survive(seed: u64, prepare: impl Fn(&MemDisk)) -> bool {
                 vote.is_some_and(|vote| vote[..4] >= last.to_be_bytes()[..])
             }
             (Ok(_), None) => true,
-            // Before the first sync of the directory there may be no journal at all.
+            // The journal may not exist at all if power fails before the first directory sync.
             (Err(JournalError::Missing), last) => last.is_none(),
             (Err(_), _) => false,
         }
@@ -584,7 +583,7 @@ fn the_record_of_cleaned_segments_keeps_its_bytes() {
     Journal::create(shared(&disk)).expect("created").put_cleaned(GROUP, manifest.clone(), ignore());
     let group = Journal::open(shared(&disk.after_power_cut())).expect("whole").group(GROUP);
     assert_eq!(group.cleaned.as_deref(), Some(&manifest));
-    // These are the records that a journal is written anew from.
+    // Journal compaction writes these records to the new file.
     let mut bytes = Vec::new();
     group.records(GROUP).iter().for_each(|record| record.encode(&mut bytes));
     crate::log::test_kit::assert_golden("journal-cleaned", &bytes);

@@ -1,4 +1,4 @@
-//! Finds the aborted transactions in a range of offsets, for readers of committed records. Blocks.
+//! Finds the aborted transactions in an offset range, for `read_committed` consumers. The lookups block.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,15 +16,14 @@ use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 use crate::protocol::marker::Marker;
 
-/// Bytes of a segment that are indexed in one step.
+/// The number of segment bytes to index in one step.
 const STEP_BYTES: u64 = if cfg!(test) { 512 } else { 4 << 20 };
 
 impl Log {
-    /// Returns the aborted transactions that have records in `range`, in the order of their markers. The range ends at
-    /// the last stable offset or before, so their markers lie below `high_watermark`.
+    /// Returns the aborted transactions that have records in `range`, sorted by marker offset. The range must end at or before the last stable offset, so that all their markers are below `high_watermark`.
     ///
     /// # Errors
-    /// As for [`Log::read`]. Damage counts from the start of the range's first segment up to the last marker needed.
+    /// Returns the same errors as [`Log::read`]. Any corruption between the start of the range's first segment and the last required marker is an error.
     pub fn aborted(&self, range: &Range<Offset>, high_watermark: Offset) -> Result<Vec<Aborted>, ReadError> {
         let (mut found, mut open) = (Vec::new(), BTreeMap::new());
         // Cleaned segments have no aborted records.
@@ -32,25 +31,27 @@ impl Log {
         if range.is_empty() {
             return Ok(found);
         }
+
         for segment in self.segments_from(range.start, high_watermark)?.into_iter().filter(|it| it.cleaned.is_none()) {
             if segment.name.first_offset >= range.end && open.is_empty() {
                 break;
             }
-            // This also has the log drop the indexes of segments that were not read for long.
+            // Loading the index also evicts the indexes of segments that have not been read recently.
             self.load_index(&segment)?;
             while !collect(&segment, range, high_watermark, &mut open, &mut found) {
                 self.index_more(&segment, high_watermark)?;
             }
         }
-        // A repair has given up the markers of these: nothing says that they were committed.
+
+        // Transactions that are still open lost their markers in a repair. Nothing shows that they committed, so treat them as aborted.
         found.extend(open.into_iter().map(|(producer, first)| Aborted { marker: high_watermark, producer, first }));
-        // Several segments know a transaction that spans them. Clients count on one entry for each marker.
+        // A transaction that spans segments is found in each of them, but clients expect one entry per marker.
         found.sort_unstable();
         found.dedup_by_key(|aborted| (aborted.marker, aborted.producer));
         Ok(found)
     }
 
-    /// Reads a segment's index from its file, or extends it by a step.
+    /// Loads a segment's aborted transaction index from its file, or extends the loaded index by one step.
     fn index_more(&self, segment: &Arc<Segment>, high_watermark: Offset) -> Result<(), ReadError> {
         let (from, end) = {
             let state = segment.lock();
@@ -63,7 +64,7 @@ impl Log {
             let stored = stored.filter(|index| index.end.offset == end.offset && index.end.pos <= end.pos);
             let index = match (stored, self.cleaned().end) {
                 (Some(stored), _) => stored,
-                // What is cleaned is not asked for, and no other replica could mend it any more.
+                // Skip the compacted part of the segment. It is never queried, and no other replica could repair it if it were corrupt.
                 (None, cleaned) if cleaned > segment.name.first_offset => {
                     AbortedIndex::new(self.find_offset(segment, cleaned)?)
                 }
@@ -72,20 +73,22 @@ impl Log {
             segment.lock().aborted.get_or_insert(Box::new(index));
             return Ok(());
         };
+
         let (batches, to) = self.transactional_batches(segment, from..end, high_watermark)?;
         let mut state = segment.lock();
         let is_final = state.sealed && to.offset == state.end.offset && to.pos <= state.synced;
-        // Another reader may have taken the same step meanwhile.
+        // Another reader may have indexed the same step in the meantime.
         let Some(index) = state.aborted.as_mut().filter(|index| index.end == from) else { return Ok(()) };
         batches.into_iter().for_each(|batch| index.add(batch));
         index.end = to;
         let file = is_final.then(|| index.encode());
         drop(state);
+
         if let Some(bytes) = file {
             let (disk, segment) = (Arc::clone(&self.disk), Arc::clone(segment));
             self.background.later(&self.disk, move || {
                 if !segment.is_removed() {
-                    // An error does no harm: the file is a cache.
+                    // Errors are ignored, because the index file is only a cache.
                     drop(segment.write_index_file(disk.as_ref(), ABORTED, &bytes));
                 }
             });
@@ -93,8 +96,7 @@ impl Log {
         Ok(())
     }
 
-    /// Reads a step of committed entries, and returns where it ended. Each is checked against its CRC: a wrong bit in a
-    /// header would stay in the index after the log is mended.
+    /// Reads one step of committed entries, and returns the transactional batches and the position reached. Each entry's CRC is verified, because a flipped header bit would otherwise remain in the index after the log is repaired.
     fn transactional_batches(
         &self,
         segment: &Arc<Segment>,
@@ -107,7 +109,7 @@ impl Log {
             let entry = if at.pos < part.end.pos { reader.entry(at)? } else { Err(Fault::Missing) };
             let (header, next) = match entry {
                 Ok(entry) => entry,
-                // The reader may not need what lies behind the damage.
+                // Return the entries read so far, because the reader may not need anything past the corruption.
                 Err(_) if at > part.start => break,
                 Err(Fault::Missing) => return Err(ReadError::Corrupt(Box::new(segment.missing(at, part.end)))),
                 Err(fault) => {
@@ -134,8 +136,7 @@ impl Log {
     }
 }
 
-/// Adds what a segment knows of `range` to `found`. `open` has the transactions that earlier segments leave open, and
-/// then those that this one does. Returns `false`, and changes nothing, if more of the segment has to be indexed first.
+/// Adds the segment's aborted transactions in `range` to `found`. On entry, `open` holds the transactions left open by earlier segments. On return, it holds those still open after this segment. Returns `false` without changing anything if more of the segment must be indexed first.
 fn collect(
     segment: &Segment,
     range: &Range<Offset>,
@@ -151,6 +152,7 @@ fn collect(
     if !is_enough && index.end.offset < high_watermark.min(state.end.offset) {
         return false;
     }
+
     open.retain(|&producer, &mut first| {
         let Some((marker, commits)) = index.first_marker(producer) else { return true };
         found.extend((!commits).then_some(Aborted { marker, producer, first }));

@@ -9,7 +9,7 @@ use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
 
 const SEGMENT_BYTES: u64 = 1500;
 
-/// One offset of a log: its producer; for a marker, whether it commits.
+/// The record at one offset: its producer id and, if it is a marker, whether it commits.
 type Step = (i64, Option<bool>);
 
 fn write(steps: &[Step]) -> Kit {
@@ -34,7 +34,7 @@ fn offset(at: usize) -> Offset {
     Offset(at.try_into().unwrap())
 }
 
-/// Reads a range as librdkafka does: each abort marker uses up one entry of its producer.
+/// Reads a range the way librdkafka does: each abort marker consumes one aborted transaction of its producer.
 fn check(kit: &Kit, steps: &[Step], range: Range<usize>) {
     let mut aborted = kit.log.aborted(&(offset(range.start)..offset(range.end)), offset(steps.len())).unwrap();
     for at in range {
@@ -80,7 +80,7 @@ fn a_file_saves_reading_its_segment_and_a_damaged_one_is_not_believed() {
         let name = kit.log.shared().segments[nth].name;
         kit.disk.flip_bit(&format!("{}/{name}{suffix}", crate::log::directory(PARTITION)), pos, 0).unwrap();
     };
-    // In the first batch's producer id, and in the offset of a marker.
+    // Corrupt the producer id of the first batch, and a marker offset in an index file.
     flip(&kit, ".log", 0, 61 + 50);
     flip(&kit, ABORTED, 1, 43);
     check(&kit, &steps, 0..90);

@@ -1,4 +1,4 @@
-//! Reading by Raft index: whole entries for replication, summaries for applying, and points for checkpoints.
+//! Reads by Raft index: complete entries for replication, summaries for the state machine, and positions for checkpoints.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::{DamagedRange, Segment};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
-/// A point between two entries, for a checkpoint.
+/// A boundary between two log entries, with the data needed to take a checkpoint there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogPoint {
-    /// The last entry before the point.
+    /// The last entry before the boundary.
     pub id: LogId,
     /// The base offset of the next entry.
     pub next_offset: Offset,
-    /// The epoch table at that point.
+    /// The epoch table as of entry `id`.
     pub epochs: Vec<EpochStart>,
-    /// Where the point is in this replica's files.
+    /// The position of the boundary in this replica's files.
     pub place: FilePosition,
-    /// Whether the entry is the last of a segment that is sealed.
+    /// Whether entry `id` is the last entry of a sealed segment.
     pub ends_segment: bool,
 }
 
-/// An entry that a walk has come to.
+/// An entry visited during a scan of the log.
 pub(in crate::log) struct Met<'a> {
     pub(in crate::log) at: Point,
     pub(in crate::log) header: BatchHeader,
@@ -39,16 +39,15 @@ pub(in crate::log) struct Met<'a> {
 }
 
 impl Log {
-    /// Reads whole, checked entries from the start of a range: at least one, then as many as fit into `max_bytes`.
-    /// Blocks if they are not in memory.
+    /// Reads and verifies complete entries from the start of `range`: at least one, and more while they fit in `max_bytes`. Blocks if the entries are not cached.
     ///
     /// # Errors
-    /// [`LogError::NoSuchEntries`] if the log lacks part of the range; [`LogError::Damaged`] if its first entry is
-    /// damaged.
+    /// [`LogError::NoSuchEntries`] if part of the range is not in the log, or [`LogError::Damaged`] if the first entry is corrupt.
     pub fn read_entries(&self, range: Range<RaftIndex>, max_bytes: u64) -> Result<Vec<StoredEntry>, LogError> {
         if let Some(found) = self.cached_entries(&range, max_bytes)? {
             return Ok(found);
         }
+
         let mut entries = Vec::new();
         let mut left = max_bytes;
         self.walk(range, true, |_, met| {
@@ -65,11 +64,10 @@ impl Log {
         Ok(entries)
     }
 
-    /// Does what [`Log::read_entries`] does if the entries are in memory, as they are on a leader until they are
-    /// applied. Otherwise returns `None`. Does not block.
+    /// Like [`Log::read_entries`], but does not block, and returns `None` if the entries are not cached. A leader caches entries until they are applied.
     ///
     /// # Errors
-    /// [`LogError::NoSuchEntries`] if the log lacks part of the range.
+    /// [`LogError::NoSuchEntries`] if part of the range is not in the log.
     pub fn cached_entries(
         &self,
         range: &Range<RaftIndex>,
@@ -82,10 +80,10 @@ impl Log {
         Ok(self.shared_mut().recent.stored(range, max_bytes))
     }
 
-    /// The size of an entry. Blocks.
+    /// Returns the size in bytes of the entry at `index`. Blocks.
     ///
     /// # Errors
-    /// As for [`Log::read_entries`].
+    /// Returns the same errors as [`Log::read_entries`].
     pub fn size_at(&self, index: RaftIndex) -> Result<u64, LogError> {
         let mut size = 0;
         self.walk(index..index.next(), false, |_, met| {
@@ -95,15 +93,15 @@ impl Log {
         Ok(size)
     }
 
-    /// Reads up to `max_entries` entries without their records, from the start of a range. Blocks, unless they were
-    /// appended lately. Entries below the range must be applied: they may leave memory.
+    /// Reads the summaries of up to `max_entries` entries from the start of `range`. Blocks unless the entries were appended recently. All entries before the range must already be applied, because this call may evict them from the cache.
     ///
     /// # Errors
-    /// As for [`Log::read_entries`].
+    /// Returns the same errors as [`Log::read_entries`].
     pub fn summaries(&self, range: Range<RaftIndex>, max_entries: usize) -> Result<Vec<EntrySummary>, LogError> {
         if let Some(found) = self.cached_summaries(&range, max_entries) {
             return Ok(found);
         }
+
         let wanted = usize::try_from(range.end.0.saturating_sub(range.start.0)).unwrap_or(usize::MAX).min(max_entries);
         let mut found = Vec::new();
         self.walk(range, false, |_, met| {
@@ -121,7 +119,7 @@ impl Log {
         Ok(found)
     }
 
-    /// Does what [`Log::summaries`] does if the entries are in memory, otherwise returns `None`. Does not block.
+    /// Like [`Log::summaries`], but does not block, and returns `None` if the entries are not cached.
     #[must_use]
     pub fn cached_summaries(&self, range: &Range<RaftIndex>, max_entries: usize) -> Option<Vec<EntrySummary>> {
         let wanted = usize::try_from(range.end.0.saturating_sub(range.start.0)).unwrap_or(usize::MAX).min(max_entries);
@@ -135,10 +133,10 @@ impl Log {
         Some(found)
     }
 
-    /// The ids and bodies of the last `max` membership entries in a range, newest first. Blocks.
+    /// Returns the ids and payloads of the last `max` membership entries in `range`, newest first. Blocks.
     ///
     /// # Errors
-    /// As for [`Log::read_entries`].
+    /// Returns the same errors as [`Log::read_entries`].
     pub fn memberships(&self, range: Range<RaftIndex>, max: usize) -> Result<Vec<(LogId, Bytes)>, LogError> {
         let mut found = Vec::new();
         self.walk(range, false, |_, met| {
@@ -153,7 +151,7 @@ impl Log {
         Ok(found)
     }
 
-    /// The id of the entry at `index`, if the log has it or it is the Raft cut.
+    /// Returns the id of the entry at `index`, if it is in the log or is the last purged entry.
     #[must_use]
     pub fn id_at(&self, index: RaftIndex) -> Option<LogId> {
         let shared = self.shared();
@@ -164,22 +162,22 @@ impl Log {
         shared.epochs.term_at(index).filter(|_| inside).map(|term| LogId { term, index })
     }
 
-    /// The last entry of each term in a range, oldest first, without reading any; `None` if not all terms are known.
+    /// Returns the id of the last entry of each term in `range`, oldest first, without disk access. Returns `None` if any of the terms is unknown.
     #[must_use]
     pub fn last_ids(&self, range: RangeInclusive<RaftIndex>) -> Option<Vec<LogId>> {
         self.shared().epochs.last_ids(range)
     }
 
-    /// Where each term begins, as far back as the log knows.
+    /// Returns the start of each term in the log's epoch table.
     #[must_use]
     pub fn epochs(&self) -> Vec<EpochStart> {
         self.shared().epochs.starts().to_vec()
     }
 
-    /// The point after the entry with this index, for a checkpoint. Blocks, unless it was appended lately.
+    /// Returns the boundary after the entry at `index`, for taking a checkpoint. Blocks unless the entry was appended recently.
     ///
     /// # Errors
-    /// [`LogError::NoSuchEntries`], [`LogError::Damaged`].
+    /// [`LogError::NoSuchEntries`] if the entry is not in the log, or [`LogError::Damaged`] if it is corrupt.
     pub fn point_at(&self, index: RaftIndex) -> Result<LogPoint, LogError> {
         let recent = {
             let shared = self.shared();
@@ -194,9 +192,10 @@ impl Log {
                     found = Some((id, Arc::clone(segment), met.next));
                     Ok(false)
                 })?;
-                found.expect("a range of one that is in the log has one entry")
+                found.expect("a successful scan of one index visits one entry")
             }
         };
+
         let ends_segment = {
             let state = segment.lock();
             state.sealed && state.end == next
@@ -210,8 +209,7 @@ impl Log {
         })
     }
 
-    /// Calls `each` for the entries of a range (read in full if `whole`) until it returns `false`. Damage to the first
-    /// entry is an error; later damage ends the walk.
+    /// Calls `each` for every entry in `range` until it returns `false`. Record batches are read in full only if `whole` is set. Returns an error if the first entry is corrupt, and stops early if a later entry is.
     pub(in crate::log) fn walk(
         &self,
         range: Range<RaftIndex>,
@@ -222,6 +220,7 @@ impl Log {
             return Ok(());
         }
         self.check_range(&range)?;
+
         let mut index = range.start;
         while index < range.end {
             let segment = {
@@ -251,11 +250,12 @@ impl Log {
                 }
                 at = next;
             }
+
             if index >= range.end {
                 break;
             }
             if index < end.index {
-                // The next file's name says that this one has more entries.
+                // According to the next segment's name, this segment should contain more entries.
                 self.note_missing(&segment, at, end);
                 return match index > range.start {
                     true => Ok(()),
@@ -270,7 +270,7 @@ impl Log {
         Ok(())
     }
 
-    /// Reads the entry at a point, and notes damage. `wanted`: `None` to skip the entry, otherwise whether to read all.
+    /// Reads the entry at `at` and records any corruption. `wanted` is `None` if the entry is only being skipped, `Some(true)` to read it in full, and `Some(false)` to read it without its records.
     fn met(
         &self,
         segment: &Arc<Segment>,
@@ -292,7 +292,7 @@ impl Log {
         }
     }
 
-    /// Reads the entry at a point, and checks its term. Checks its CRC, too, if `whole` is set or its body is read.
+    /// Reads the entry at `at` and verifies its term. Also verifies the CRC if `whole` is set or the entry's body is read anyway.
     fn checked(
         &self,
         walker: &mut EntryReader<'_>,
@@ -309,7 +309,7 @@ impl Log {
         }))
     }
 
-    /// Where a walk to the entry with this index begins, and the segment's end.
+    /// Returns the position from which to scan for the entry at `index`, and the end of the segment.
     pub(in crate::log) fn seek_index(
         &self,
         segment: &Arc<Segment>,
@@ -323,7 +323,7 @@ impl Log {
             return Ok((seek.from, seek.end));
         }
         if index == segment.name.first_index {
-            // Raft asks for it at each start, and to load the index might mean to read all headers of the segment.
+            // Raft reads this entry at every startup, so avoid loading the index, which could require scanning all headers in the segment.
             return Ok((Point::start_of(segment.name), end));
         }
         self.load_index(segment)?;
@@ -341,7 +341,7 @@ impl Log {
     }
 }
 
-/// Whether an entry's body is read with its header: that of Raft's own entries is, but not that of placeholders.
+/// Returns whether an entry's body is read along with its header. This is true for Raft-internal entries other than lost-entry placeholders.
 fn has_body(header: &BatchHeader) -> bool {
     kind_of(header).is_some_and(|kind| kind != RaftEntryKind::Lost)
 }

@@ -1,8 +1,6 @@
-//! Reading by offset, for Fetch.
+//! Reads by offset, for Fetch requests.
 //!
-//! [`Log::read`] does not access a view's bytes or wait for the device, and returns only bytes that were checked since
-//! they came from there. For others it returns [`Reading::NeedsDevice`]: the caller runs [`Log::warm`], which blocks,
-//! and reads again.
+//! [`Log::read`] never touches mapped memory or waits for the disk, and returns only bytes that have been verified since they were last loaded from disk. For other bytes it returns [`Reading::NeedsDevice`]. The caller then runs [`Log::warm`], which blocks, and retries the read.
 
 use std::io;
 use std::sync::Arc;
@@ -18,36 +16,35 @@ use crate::log::pooled;
 use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::{DamagedRange, Seek, Segment};
 
-/// Whole batches of a log, as a client fetches them.
+/// Complete record batches read from a log, in the format that clients fetch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fetched {
-    /// The batches' bytes, in order: views of segment files, to be handed to the kernel and not looked at (see
-    /// [`crate::log::disk::DiskFile::view`]).
+    /// The bytes of the batches, in order. These are mapped views of segment files, which must be passed to the kernel and not accessed directly (see [`crate::log::disk::DiskFile::view`]).
     pub slices: Vec<Bytes>,
-    /// The size of all batches.
+    /// The total size of the batches in bytes.
     pub bytes: usize,
     /// The offset after the last batch.
     pub next_offset: Offset,
 }
 
-/// The result of a read that does not block.
+/// The result of a non-blocking read.
 #[derive(Debug)]
 pub enum Reading {
-    /// Batches from the one that holds the offset on; none if the offset is the visible end.
+    /// The batches, starting with the one that contains the requested offset. Empty if the offset is the visible end offset.
     Fetched(Fetched),
-    /// The batch is not in memory, or not checked yet: call [`Log::warm`] where blocking is allowed, then read again.
+    /// The batch is not in the page cache or is not verified yet. Call [`Log::warm`] on a thread that may block, then retry the read.
     NeedsDevice(ColdRange),
 }
 
-/// A part of a log that has to be read and checked before it can be served.
+/// A part of a log that must be loaded from disk and verified before it can be served.
 #[derive(Clone, Debug)]
 pub struct ColdRange {
     segment: Arc<Segment>,
-    /// The wanted bytes; `None` if only the index is wanted.
+    /// The byte range to load, or `None` if only the index is needed.
     bytes: Option<(u64, u64)>,
 }
 
-/// What a read gets from one segment.
+/// The result of reading from one segment.
 enum Part {
     Spans { spans: Vec<Gap>, next_offset: Offset },
     Cold(ColdRange),
@@ -55,19 +52,18 @@ enum Part {
 }
 
 impl Log {
-    /// Reads whole batches from the one that holds `offset` on: at least that one, then up to `max_bytes`, and none at
-    /// or above `visible_end`. Skips Raft's own entries. Does not block.
+    /// Reads complete batches, starting with the one that contains `offset`. Returns at least that batch, and more up to `max_bytes`, but none at or above `visible_end`. Skips Raft-internal entries. Does not block.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`] if the offset is not stored or not visible; [`ReadError::Corrupt`] if it is damaged.
+    /// [`ReadError::OutOfRange`] if the offset is not stored or not visible, or [`ReadError::Corrupt`] if its batch is corrupt.
     pub fn read(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<Reading, ReadError> {
         self.read_as(offset, max_bytes, visible_end, false)
     }
 
-    /// As [`Log::read`]. If `is_copied`, the slices are copies of what is in memory, which the caller may look at.
+    /// Like [`Log::read`], but if `is_copied` is set, returns copies of the cached bytes, which the caller may access directly.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Log::read`].
     pub fn read_as(
         &self,
         offset: Offset,
@@ -83,9 +79,10 @@ impl Log {
                 break;
             }
             if from >= segment.lock().end.offset {
-                // The segment holds only Raft's own entries, or nothing.
+                // The segment is empty or contains only Raft-internal entries.
                 continue;
             }
+
             let first = fetched.bytes == 0;
             match self.part(&segment, from, left, visible_end, first)? {
                 Part::Spans { spans, next_offset } => {
@@ -111,11 +108,10 @@ impl Log {
         Ok(Reading::Fetched(fetched))
     }
 
-    /// Reads a cold range from the device and checks it, so that [`Log::read`] can serve it. Blocks; to be called
-    /// inside [`crate::log::disk::Disk::offload`]. Returns new damage, which reads will report, too.
+    /// Loads a cold range from disk and verifies it, so that [`Log::read`] can serve it. Returns newly found corrupt ranges, which later reads also report. Blocks, so call it inside [`crate::log::disk::Disk::offload`].
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     pub fn warm(&self, cold: ColdRange) -> Result<Vec<Damage>, ReadError> {
         let mut found = self.load_index(&cold.segment)?;
         if let Some((from, to)) = cold.bytes {
@@ -127,11 +123,10 @@ impl Log {
         Ok(found)
     }
 
-    /// Reads as [`Log::read`] does, but blocks, and returns checked copies: for callers that look at the bytes, and for
-    /// a reader whose pages are evicted faster than it can read them.
+    /// Like [`Log::read`], but blocks and returns verified copies. Used by callers that access the bytes directly, and by readers whose pages are evicted faster than they can be served.
     ///
     /// # Errors
-    /// As for [`Log::read`].
+    /// Returns the same errors as [`Log::read`].
     pub fn read_copy(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<Fetched, ReadError> {
         let mut fetched = Fetched { slices: Vec::new(), bytes: 0, next_offset: offset };
         for segment in self.segments_from(offset, visible_end)? {
@@ -184,7 +179,7 @@ impl Log {
         Ok(shared.readable_from(offset).take_while(visible).cloned().collect())
     }
 
-    /// Reads from one segment, from `from` on. With `whole`, the first batch may be larger than `max`.
+    /// Reads from one segment, starting at offset `from`. If `whole` is set, the first batch is returned even if it is larger than `max`.
     fn part(
         &self,
         segment: &Arc<Segment>,
@@ -203,11 +198,13 @@ impl Log {
             };
             (seek, state.end)
         };
+
         let cold = |bytes| Part::Cold(ColdRange { segment: Arc::clone(segment), bytes });
         let Some(seek) = seek else { return Ok(cold(None)) };
         let wanted = seek.from.pos.saturating_add(max).saturating_add(1).min(end.pos);
         let trusted = segment.trusted_until(seek.from.pos, wanted)?;
-        // Walks from the index's mark to the batch, header by header, through checked bytes in memory.
+
+        // Scan headers from the indexed position to the requested batch, using only verified bytes in the page cache.
         let mut walk = Walk { segment, trusted, end, walker: segment.headers(end.pos) };
         let (mut at, mut from, mut passed) = (seek.from, from, false);
         let first = loop {
@@ -217,7 +214,7 @@ impl Log {
                 Step::Lost(next) if next.offset > visible_end => {
                     return Ok(Part::Spans { spans: Vec::new(), next_offset: from });
                 }
-                // The requested offset is lost: the read begins with the next batch.
+                // The requested offset was lost, so start the read at the next batch.
                 Step::Lost(next) if next.offset > from => (at, from, passed) = (next, next.offset, true),
                 Step::Lost(next) => at = next,
                 Step::Cold => {
@@ -230,6 +227,7 @@ impl Log {
                 Step::End => return Ok(Part::Bad(missing(at, end))),
             }
         };
+
         if first.offset > visible_end || (!whole && first.pos - at.pos > max) {
             return Ok(Part::Spans { spans: Vec::new(), next_offset: from });
         }
@@ -238,7 +236,7 @@ impl Log {
         Ok(spans.map_or_else(|| cold(None), |spans| Part::Spans { spans, next_offset: last.offset }))
     }
 
-    /// Where the batch with this offset begins, or the segment's end if it has none. Blocks.
+    /// Returns the start of the batch that contains `offset`, or the end of the segment if there is no such batch. Blocks.
     pub(in crate::log) fn find_offset(&self, segment: &Arc<Segment>, offset: Offset) -> Result<Point, ReadError> {
         self.load_index(segment)?;
         let (mut at, end) = {
@@ -264,19 +262,19 @@ impl Log {
     }
 }
 
-/// Bytes of an entry's header.
+/// The size of an entry header in bytes.
 const HEADER: u64 = 61;
 
 enum Step {
     To(Point),
-    /// The point after a placeholder for lost entries.
+    /// The position after a lost-entry placeholder.
     Lost(Point),
     Cold,
     Bad(DamagedRange),
     End,
 }
 
-/// A walk over headers that stays within checked bytes in memory.
+/// A scan over entry headers that reads only verified bytes in the page cache.
 struct Walk<'a> {
     segment: &'a Segment,
     trusted: u64,
@@ -305,7 +303,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Whether the bytes up to `to` are checked and in memory. Looks further than before if a large batch needs it.
+    /// Returns whether the bytes up to `to` are verified and in the page cache. Extends the trusted range if a large batch requires it.
     fn within(&mut self, to: u64) -> io::Result<bool> {
         if to > self.trusted {
             self.trusted = self.segment.trusted_until(self.trusted, to)?;
@@ -313,7 +311,7 @@ impl Walk<'_> {
         Ok(to <= self.trusted)
     }
 
-    /// The last point from `at` on within `limit` and `visible_end`, with nothing cold or damaged before it.
+    /// Returns the last entry boundary at or after `at` that is within `limit` and `visible_end`. Stops at the first cold or corrupt byte.
     fn last_within(&mut self, at: Point, limit: u64, visible_end: Offset) -> io::Result<Point> {
         let limit = limit.min(self.trusted);
         let mut at = at;
@@ -343,7 +341,7 @@ impl Walk<'_> {
 }
 
 impl Segment {
-    /// The bytes of `from..to` without Raft's own entries; `None` if the index, which knows them, is not loaded.
+    /// Returns the parts of `from..to` that remain after removing Raft-internal entries. Returns `None` if the index, which records their positions, is not loaded.
     fn spans(&self, from: u64, to: u64) -> Option<Vec<Gap>> {
         let gaps = self.lock().index.as_ref().filter(|index| index.from().pos <= from)?.gaps(from, to);
         let mut spans = Vec::with_capacity(gaps.len() + 1);

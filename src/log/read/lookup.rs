@@ -1,4 +1,4 @@
-//! Finding offsets by timestamp, which blocks, and by leader epoch.
+//! Looks up offsets by timestamp and by leader epoch. Timestamp lookups block.
 
 use std::io;
 use std::ops::Range;
@@ -15,17 +15,17 @@ use crate::log::segment::{DamagedRange, Segment};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::read_records;
 
-/// A batch is decompressed up to this size to find a record in it. For a larger one its first offset is returned.
+/// The maximum decompressed size of a batch that is searched for a record. For a larger batch, the lookup returns the batch's first offset.
 const DECOMPRESSED_MAX: usize = 64 << 20;
 
 /// A record found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimedOffset {
-    /// Its offset.
+    /// The offset of the record.
     pub offset: Offset,
-    /// Its timestamp.
+    /// The timestamp of the record.
     pub timestamp: Timestamp,
-    /// The leader epoch of its batch.
+    /// The leader epoch of the record's batch.
     pub epoch: Term,
 }
 
@@ -33,7 +33,7 @@ impl Log {
     /// Finds the first visible record with a timestamp at or above `timestamp`. Blocks.
     ///
     /// # Errors
-    /// [`ReadError::Corrupt`] if its batch is damaged; errors of the disk.
+    /// [`ReadError::Corrupt`] if the record's batch is corrupt, or a disk error.
     pub fn offset_for_time(
         &self,
         timestamp: Timestamp,
@@ -42,7 +42,7 @@ impl Log {
         self.despite_swaps(|| self.find_time(timestamp, &visible))
     }
 
-    /// The segments with visible offsets, each with the first offset that readers get from it.
+    /// Returns the segments that contain visible offsets, each with the first offset that it serves to readers.
     fn visible_segments(&self, visible: &Range<Offset>) -> Vec<(Arc<Segment>, Offset)> {
         let shared = self.shared();
         let segments =
@@ -74,11 +74,10 @@ impl Log {
         Ok(None)
     }
 
-    /// Finds the first record with the highest visible timestamp (ListOffsets -3, KIP-734). Blocks. As in Kafka, it may
-    /// lie a little before log start, in the segment that holds log start.
+    /// Finds the first record with the highest visible timestamp (ListOffsets -3, KIP-734). Blocks. As in Kafka, the record may be slightly below the log start offset, within the segment that contains that offset.
     ///
     /// # Errors
-    /// As for [`Log::offset_for_time`].
+    /// Returns the same errors as [`Log::offset_for_time`].
     pub fn max_timestamp(&self, visible: Range<Offset>) -> Result<Option<TimedOffset>, ReadError> {
         self.despite_swaps(|| self.find_max_timestamp(&visible))
     }
@@ -95,6 +94,7 @@ impl Log {
                 best = Some((highest, segment, first));
             }
         }
+
         let Some((highest, segment, first)) = best else { return Ok(None) };
         self.load_index(&segment)?;
         let from = segment.lock().index.as_ref().and_then(|index| index.seek_time(highest));
@@ -106,22 +106,21 @@ impl Log {
         }
     }
 
-    /// For a consumer that last saw `epoch`: the largest epoch at or below it that led here, and the offset where its
-    /// records end (KIP-101). `None` if `epoch` is higher than all.
+    /// Returns the largest leader epoch in this log that is at most `epoch`, and that epoch's end offset (KIP-101). Returns `None` if `epoch` is higher than all known epochs.
     #[must_use]
     pub fn end_offset_for_epoch(&self, epoch: Term) -> Option<(Term, Offset)> {
         let shared = self.shared();
         shared.epochs.end_offset_for(epoch, shared.next_offset)
     }
 
-    /// The leader epoch of the batch that holds `offset`, or of the last one if `offset` is the log end offset.
+    /// Returns the leader epoch of the batch that contains `offset`, or the latest epoch if `offset` is the log end offset.
     #[must_use]
     pub fn epoch_at(&self, offset: Offset) -> Option<Term> {
         self.shared().epochs.term_at_offset(offset)
     }
 }
 
-/// Finds the first `wanted` batch from a point on, below `visible_end`: where it begins and ends. Skips damaged parts.
+/// Returns the start and end of the first batch at or after `from`, and below `visible_end`, that matches `wanted`. Skips corrupt ranges.
 fn find(
     segment: &Segment,
     from: Point,
@@ -157,7 +156,7 @@ fn highest_in(segment: &Segment, offsets: Range<Offset>) -> io::Result<Timestamp
     Ok(highest)
 }
 
-/// Finds the first visible record of a batch with a `wanted` timestamp.
+/// Finds the first visible record whose timestamp matches `wanted` in the batch at `at`.
 fn record_in(
     segment: &Segment,
     at: Point,
@@ -172,21 +171,23 @@ fn record_in(
             return Err(ReadError::Corrupt(Box::new(segment.damage(DamagedRange { from: at, to: end, fault }))));
         }
     };
+
     let epoch = crate::log::entry::term_of(&header);
     let found =
         |offset: i64, timestamp: i64| TimedOffset { offset: Offset(offset), timestamp: Timestamp(timestamp), epoch };
     if header.is_log_append_time() && segment.cleaned.is_none() {
         return Ok(Some(found(header.base_offset.max(visible.start.0), header.max_timestamp)));
     }
+
     let batch = Bytes::copy_from_slice(walker.bytes(at.pos, header.size_bytes())?);
-    // A client may have sent a compressed batch whose records cannot be read. Its first offset is returned then.
+    // A client may have produced a compressed batch whose records cannot be decoded. In that case, return the batch's first offset.
     let records = read_records(&batch, DECOMPRESSED_MAX).into_iter().flatten().map_while(Result::ok);
     let mut readable = false;
     let mut records = records.take_while(|record| record.offset < visible.end.0).inspect(|_| readable = true);
     let record = records.find(|record| record.offset >= visible.start.0 && wanted(record.timestamp));
     Ok(match record {
         Some(record) => Some(found(record.offset, record.timestamp)),
-        // The wanted records lie before the visible ones.
+        // All matching records are below the visible range.
         None if readable && header.base_offset < visible.start.0 => None,
         None => Some(found(header.base_offset.max(visible.start.0), header.max_timestamp)),
     })

@@ -1,4 +1,4 @@
-//! Reading a log: by Raft index for followers and the state machine, by offset and by time for clients.
+//! Log reads: by Raft index for followers and the state machine, and by offset or timestamp for clients.
 
 mod aborted;
 mod by_index;

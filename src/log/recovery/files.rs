@@ -1,4 +1,4 @@
-//! The files in a log's directory when it is opened: which are live, which are superseded, which are put aside.
+//! Classifies the files in a log's directory during recovery as live, superseded, or to be set aside.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,9 +11,9 @@ use crate::log::journal::GroupState;
 use crate::log::name::{CUT, INDEXES, LOG, SegmentName};
 use crate::log::segment::path;
 
-/// How many files with cut-off bytes are kept.
+/// The number of `.cut` files, which hold truncated bytes, to keep.
 const CUT_FILES: usize = 4;
-/// How much of one tail is kept.
+/// The maximum number of bytes to save from one truncated tail.
 const CUT_BYTES: u64 = 16 << 20;
 const COPY_BYTES: usize = 1 << 20;
 
@@ -22,37 +22,36 @@ pub(in crate::log) struct LiveFile {
     pub(in crate::log) name: SegmentName,
     pub(in crate::log) file: Arc<dyn DiskFile>,
     pub(in crate::log) len: u64,
-    /// Entries from this index on are superseded by another file.
+    /// The first index that a file of a later generation supersedes, if any.
     pub(in crate::log) superseded_from: Option<RaftIndex>,
 }
 
-/// A log's files.
+/// The segment files found in a log's directory.
 pub(in crate::log) struct Files {
-    /// Oldest first.
+    /// The files that are part of the log, oldest first.
     pub(in crate::log) live: Vec<LiveFile>,
-    /// The highest generation of all names.
+    /// The highest generation of any segment file in the directory.
     pub(in crate::log) generation: u32,
-    /// Whether names have changed, so that the directory must be synced.
+    /// Whether files were created, renamed or removed, so that the directory must be synced.
     pub(in crate::log) changed: bool,
-    /// Index files of live segments.
+    /// The live segments that have index files.
     indexes: BTreeSet<SegmentName>,
 }
 
 impl Files {
-    /// Lists a log's directory and removes what is not part of the log: superseded segments, segments that lie wholly
-    /// at or below the raft cut (an interrupted deletion), and indexes without a segment.
+    /// Lists a log's directory and removes the files that are not part of the log: superseded segments, fully purged segments left by an interrupted deletion, and index files without a segment.
     pub(in crate::log) fn open(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
         let (files, gone) = Self::list(disk, dir, cut, Open::Existing)?;
         gone.iter().try_for_each(|path| remove(disk, path))?;
         Ok(files)
     }
 
-    /// Lists a log's directory, and changes nothing.
+    /// Lists a log's directory without modifying it.
     pub(in crate::log) fn look(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
         Self::list(disk, dir, cut, Open::ReadOnly).map(|(files, _)| files)
     }
 
-    /// The files that are part of the log, and the paths of the others.
+    /// Returns the files that are part of the log, and the paths of the obsolete files.
     fn list(disk: &dyn Disk, dir: &str, purged: Option<LogId>, how: Open) -> io::Result<(Self, Vec<String>)> {
         let (mut names, mut indexes) = (BTreeSet::new(), BTreeSet::new());
         for entry in disk.list(dir)?.into_iter().filter(|entry| !entry.is_dir) {
@@ -64,6 +63,7 @@ impl Files {
                 indexes.insert(name);
             }
         }
+
         let generation = names.iter().map(|name| name.generation).max().unwrap_or(0);
         let mut gone: BTreeSet<SegmentName> = BTreeSet::new();
         let superseded_from = |name: &SegmentName| {
@@ -76,8 +76,8 @@ impl Files {
                 from => live.push((*name, from)),
             }
         }
-        // The raft cut is at or below log start or the cleaned end, so no reader needs a file below it. The last file
-        // stays: it says where the log goes on.
+
+        // The purge point is at or below the log start offset or the cleaned end offset, so no reader needs a fully purged file. Always keep the last file, because it records where the log continues.
         let below = |next: &SegmentName| purged.is_some_and(|purged| next.first_index.0 <= purged.index.0 + 1);
         let dropped = live.windows(2).take_while(|pair| below(&pair[1].0)).count();
         gone.extend(live.drain(..dropped).map(|(name, _)| name));
@@ -85,6 +85,7 @@ impl Files {
         let stray = stray.flat_map(|name| INDEXES.map(|suffix| path(dir, *name, suffix)));
         let removed: Vec<String> = gone.iter().map(|name| path(dir, *name, LOG)).chain(stray).collect();
         indexes.retain(|name| names.contains(name) && !gone.contains(name));
+
         let live = live.into_iter().map(|(name, superseded_from)| {
             let file = disk.open(&path(dir, name, LOG), how)?;
             let len = file.len()?;
@@ -94,7 +95,7 @@ impl Files {
         Ok((Self { live, generation, changed: !gone.is_empty(), indexes }, removed))
     }
 
-    /// The last entry that a mark proves to be durable, if any: later files may have superseded some.
+    /// Returns the last entry that a flushed mark proves to be durable, excluding entries that later files have superseded.
     pub(in crate::log) fn durable_by(&self, mark: &FlushedPoint) -> Option<RaftIndex> {
         let index = mark.id.index;
         match self.superseded_from(mark.place.segment.generation) {
@@ -103,16 +104,15 @@ impl Files {
         }
     }
 
-    /// The last entry that the journal proves to be durable.
+    /// Returns the last entry that the journal proves to be durable.
     pub(in crate::log) fn durable(&self, group: &GroupState) -> Option<RaftIndex> {
         let marks = group.mark.into_iter().chain(group.checkpoint().and_then(Checkpoint::mark));
         let durable = marks.filter_map(|mark| self.durable_by(&mark)).max();
-        // If the log begins anew behind a snapshot, nothing before that point is needed, and all of it may be gone.
+        // If the log is reset to a received snapshot, earlier entries are not needed and may all be missing.
         durable.filter(|durable| Some(*durable) > group.received().map(|id| id.index))
     }
 
-    /// Removes the indexes of the files from number `from` on, which may have lost indexed entries and may get others
-    /// in their place. Returns whether there were any.
+    /// Removes the index files of the segments from `live[from]` onward, because their indexed entries may have been lost and may be replaced by different ones. Returns whether any index file was removed.
     pub(in crate::log) fn remove_indexes(&self, disk: &dyn Disk, dir: &str, from: usize) -> io::Result<bool> {
         let mut removed = false;
         for file in self.live[from..].iter().filter(|file| self.indexes.contains(&file.name)) {
@@ -122,7 +122,7 @@ impl Files {
         Ok(removed)
     }
 
-    /// The lowest index at which a file of a later generation begins: entries from there on are superseded.
+    /// Returns the lowest first index of any file with a later generation. Entries of `generation` are superseded from that index onward.
     pub(in crate::log) fn superseded_from(&self, generation: u32) -> Option<RaftIndex> {
         self.live.iter().filter(|it| it.name.generation > generation).map(|it| it.name.first_index).min()
     }
@@ -145,7 +145,7 @@ impl Files {
         Ok(())
     }
 
-    /// Takes the files from number `from` on out of the log by renaming them. Returns their bytes.
+    /// Removes the files from `live[from]` onward from the log by renaming them. Returns their total size.
     pub(in crate::log) fn put_aside(&mut self, disk: &dyn Disk, dir: &str, from: usize) -> io::Result<u64> {
         let mut bytes = 0;
         for file in self.live.drain(from..) {
@@ -163,8 +163,7 @@ fn remove_indexes_of(disk: &dyn Disk, dir: &str, name: SegmentName) -> io::Resul
 }
 
 impl LiveFile {
-    /// Copies the bytes from `pos` on to another file, unless they are all zeros. Returns their number, and the copy's
-    /// path unless there was no space for it.
+    /// Copies the bytes from `pos` onward to a `.cut` file, unless they are all zeros. Returns the number of bytes and the path of the copy, which is `None` if there was no space for it.
     pub(in crate::log) fn copy_tail(&self, disk: &dyn Disk, dir: &str, pos: u64) -> io::Result<(u64, Option<String>)> {
         let (mut buf, mut used) = (vec![0; COPY_BYTES], None);
         let mut at = pos;
@@ -178,6 +177,7 @@ impl LiveFile {
             }
             at += u64::try_from(read).expect("a length");
         }
+
         let Some(end) = used else { return Ok((0, None)) };
         let to = format!("{dir}/{}-{pos:020}{CUT}", self.name);
         match self.copy(disk, &to, pos, end.min(pos + CUT_BYTES)) {
@@ -205,7 +205,7 @@ impl LiveFile {
     }
 }
 
-/// Removes all but the last [`CUT_FILES`] files with cut-off bytes.
+/// Removes all but the last [`CUT_FILES`] `.cut` files.
 pub(in crate::log) fn prune_cuts(disk: &dyn Disk, dir: &str) -> io::Result<()> {
     let entries = disk.list(dir)?;
     let cuts: Vec<_> = entries.iter().filter(|entry| entry.name.ends_with(CUT)).collect();
@@ -215,7 +215,7 @@ pub(in crate::log) fn prune_cuts(disk: &dyn Disk, dir: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a file, if it is there.
+/// Removes a file if it exists.
 fn remove(disk: &dyn Disk, path: &str) -> io::Result<()> {
     match disk.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

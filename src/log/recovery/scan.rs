@@ -1,4 +1,4 @@
-//! Reads a log's tail back, entry by entry, from its checkpoint on: where it ends, what is damaged, what is to be cut.
+//! Scans a log entry by entry from its checkpoint, to find its end, its corrupt ranges, and the tail to truncate.
 
 use std::io;
 
@@ -14,19 +14,19 @@ use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::resync::resync;
 use crate::protocol::batch::BatchHeader;
 
-/// Where reading begins, and what is known of the log there.
+/// The position at which a scan starts, and the log's state at that position.
 pub(in crate::log) struct Start {
-    /// The number of the file among the live ones.
+    /// The index of the starting file in the list of live files.
     pub(in crate::log) file: usize,
     pub(in crate::log) at: Point,
-    /// The last entry before that point.
+    /// The last entry before the starting position.
     pub(in crate::log) last: Option<LogId>,
     pub(in crate::log) epochs: EpochTable,
 }
 
-/// What was read of one file.
+/// The result of scanning one segment file.
 pub(in crate::log) struct Scanned {
-    /// Where reading began; bytes before were not looked at.
+    /// The position at which the scan started. Earlier bytes were not read.
     pub(in crate::log) from: Point,
     pub(in crate::log) end: Point,
     pub(in crate::log) index: Index,
@@ -34,34 +34,34 @@ pub(in crate::log) struct Scanned {
 }
 
 pub(in crate::log) struct ScanResult {
-    /// One for each file, from the first that was read.
+    /// The result for each scanned file, in log order.
     pub(in crate::log) files: Vec<Scanned>,
     pub(in crate::log) epochs: EpochTable,
     pub(in crate::log) last: Option<LogId>,
-    /// What is wrong at the end of the last file: all behind it is to be cut. `None`: the file just ends there.
+    /// The validation failure at the end of the last scanned file. If set, everything after that position must be truncated. `None` if the file ends cleanly.
     pub(in crate::log) cut: Option<Fault>,
-    /// Whether durable entries are missing behind the end.
+    /// Whether durable entries are missing after the recovered end of the log.
     pub(in crate::log) forgotten: bool,
     pub(in crate::log) read_bytes: u64,
 }
 
-/// Reads a log on from a known point.
+/// A forward scan of a log from a known position.
 pub(in crate::log) struct Scan<'a> {
     pub(in crate::log) files: &'a Files,
-    /// The last entry that was durable: up to this one, a bad entry is damage.
+    /// The last entry known to have been durable. An invalid entry at or before this index is corruption.
     pub(in crate::log) durable: Option<RaftIndex>,
-    /// Points that the journal knows: reading can go on there behind damage.
+    /// The positions recorded in the journal. The scan can resume at one of them after a corrupt range.
     pub(in crate::log) marks: Vec<FlushedPoint>,
-    /// The terms of all entries up to an index, if they are known.
+    /// An epoch table and the last index that it covers, if known.
     pub(in crate::log) terms: Option<(EpochTable, RaftIndex)>,
     pub(in crate::log) epochs: EpochTable,
     pub(in crate::log) last: Option<LogId>,
 }
 
 enum Next {
-    /// The file ends.
+    /// The scan reached the end of the file.
     End(Point),
-    /// The log ends here, since reading cannot go on.
+    /// The scan cannot continue, so the log ends here.
     Stop { at: Point, fault: Fault, forgotten: bool },
 }
 
@@ -77,7 +77,7 @@ impl Scan<'_> {
             if let Some(before) = done.last_mut()
                 && (at.index, at.offset) != (begin.index, begin.offset)
             {
-                // The file before does not end where this one begins by its name.
+                // The previous file does not end at the index and offset given in this file's name.
                 if !self.was_durable(at.index) || begin.index < at.index {
                     cut = Some(Fault::Missing);
                     break;
@@ -87,6 +87,7 @@ impl Scan<'_> {
                 before.index.skip(to);
                 before.end = to;
             }
+
             let from = if number == start.file { start.at } else { begin };
             let mut scanned = Scanned { from, end: from, index: Index::new(from), bad: Vec::new() };
             let next = self.file(number, file, &mut scanned)?;
@@ -100,11 +101,12 @@ impl Scan<'_> {
                 break;
             }
         }
+
         forgotten |= self.was_durable(at.index);
         Ok(ScanResult { files: done, epochs: self.epochs, last: self.last, cut, forgotten, read_bytes })
     }
 
-    /// Reads one file from `scanned.from` on.
+    /// Scans one file, starting at `scanned.from`.
     fn file(&mut self, number: usize, file: &LiveFile, scanned: &mut Scanned) -> io::Result<Next> {
         let mut walker = EntryReader::entries(file.file.as_ref(), file.len);
         let mut at = scanned.from;
@@ -121,14 +123,14 @@ impl Scan<'_> {
                     at = next;
                     continue;
                 }
-                // A newer version wrote this entry, and may have acknowledged it: the log must not be cut or read past
-                // it.
+                // A newer version wrote this entry and may have acknowledged it, so it must be neither truncated nor skipped.
                 Err(fault @ Fault::Newer(_)) => {
                     let place = format!("{fault}, at byte {} of the segment {}", at.pos, file.name);
                     return Err(io::Error::new(io::ErrorKind::Unsupported, place));
                 }
                 Err(fault) => fault,
             };
+
             if !self.was_durable(at.index) {
                 return Ok(Next::Stop { at, fault, forgotten: false });
             }
@@ -153,8 +155,7 @@ impl Scan<'_> {
         let marked = || self.marks.iter().find(|mark| mark.id.index == at.index).map(|mark| mark.id.term);
         let fits = match known.or_else(marked) {
             Some(known) => term == known,
-            // The CRC does not cover the epoch. If one that is too high were taken, all later entries would look too
-            // low.
+            // The CRC does not cover the epoch. Accepting an epoch that is too high would make the epochs of all later entries look too low.
             None if self.marks.iter().any(|mark| at.index <= mark.id.index && term > mark.id.term) => false,
             None if term > floor => match walker.header(next)? {
                 Ok((after, _)) => !(floor..term).contains(&term_of(&after)),
@@ -169,9 +170,7 @@ impl Scan<'_> {
         self.durable.is_some_and(|durable| index <= durable)
     }
 
-    /// Where to go on behind damage at `at`: behind the damaged entry, if its header still fits and so does the next
-    /// one. Otherwise at the first entry from which whole entries lead to the next point that the journal knows, or to
-    /// the next file.
+    /// Returns the position at which to resume after the corruption at `at`. If the corrupt entry's header and the next header are both valid, the scan resumes at the next entry. Otherwise it resumes at the first position from which intact entries lead to the next position recorded in the journal, or to the next file.
     fn resume(
         &self,
         number: usize,
@@ -186,6 +185,7 @@ impl Scan<'_> {
         {
             return Ok(Some(next));
         }
+
         let known = self.marks.iter().filter(|mark| mark.place.segment == file.name);
         let known =
             known.map(|mark| Point { pos: mark.place.position, index: mark.id.index.next(), offset: mark.next_offset });
@@ -194,6 +194,7 @@ impl Scan<'_> {
         if let Some(after) = after {
             return resync(file.file.as_ref(), at, after, floor).map(Some);
         }
+
         let next = self.files.live.get(number + 1).map(|next| Point { pos: file.len, ..Point::start_of(next.name) });
         match next.filter(|next| next.index > at.index && self.was_durable(RaftIndex(next.index.0 - 1))) {
             Some(next) => resync(file.file.as_ref(), at, next, floor).map(Some),
@@ -201,14 +202,13 @@ impl Scan<'_> {
         }
     }
 
-    /// Notes the entry before `to`, where reading goes on behind damage, as the last one.
+    /// Advances the scan past a corrupt range that ends at `to`, recording the entry before `to` as the last entry.
     fn skip_to(&mut self, to: Point) {
         let before = RaftIndex(to.index.0 - 1);
         let marked = self.marks.iter().find(|mark| mark.id.index == before).map(|mark| mark.id);
         let term = self.last.map_or(Term(0), |last| last.term);
         let id = marked.unwrap_or(LogId { term, index: before });
-        // The damaged entry's own header may name a later term, but is not trusted: if a term began in the damage, the
-        // next entry shows it.
+        // The corrupt entry's header may contain a later term, but it cannot be trusted. If a new term started within the corrupt range, the next entry reveals it.
         if id.term >= term {
             self.epochs.observe(id, to.offset);
             self.last = Some(id);
@@ -216,8 +216,7 @@ impl Scan<'_> {
     }
 }
 
-/// Where the entries end that the next file does not supersede. For a file that is not scanned, since the checkpoint
-/// lies behind it.
+/// Finds the end of the entries in `file` that the next file does not supersede. Used for files that precede the checkpoint and are therefore not scanned.
 pub(in crate::log) fn superseded_end(file: &LiveFile, next: Point) -> io::Result<(Point, Option<DamagedRange>)> {
     let mut walker = EntryReader::headers(file.file.as_ref(), file.len);
     let mut at = Point::start_of(file.name);
@@ -234,7 +233,7 @@ pub(in crate::log) fn superseded_end(file: &LiveFile, next: Point) -> io::Result
 }
 
 impl Scanned {
-    /// The chunks that were checked in full.
+    /// Returns the chunks that the scan verified completely.
     pub(in crate::log) fn chunks(&self) -> std::ops::Range<u64> {
         self.from.pos.div_ceil(CHUNK_BYTES)..self.end.pos.div_ceil(CHUNK_BYTES)
     }

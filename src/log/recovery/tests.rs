@@ -1,4 +1,4 @@
-//! What a restart must not lose, bring back or mistake: each test stands for a bug that the crash test has found.
+//! Regression tests for recovery. Each covers a bug found by the crash test, in which a restart lost, resurrected or misinterpreted entries.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ fn id(term: u64, index: u64) -> LogId {
     LogId { term: Term(term), index: RaftIndex(index) }
 }
 
-/// A log with entries of one record each, in a few segments: index and offset are the same.
+/// Creates a log of a few segments with one record per entry, so that each entry's index equals its offset.
 fn filled(terms: &[u64]) -> Kit {
     let kit = Kit::new(SEGMENT_BYTES);
     for (number, term) in (0..).zip(terms) {
@@ -28,7 +28,7 @@ fn filled(terms: &[u64]) -> Kit {
     kit
 }
 
-/// The same log on a disk whose jobs wait, so that no file is removed. All of it is durable.
+/// Like `filled`, but flushes the log and uses a disk that queues background jobs, so that no file is removed.
 fn queued(seed: u64, terms: &[u64]) -> Kit {
     let disk = MemDisk::queued().seeded(seed);
     journal::Journal::create(Arc::new(disk.clone())).expect("a new disk");
@@ -40,7 +40,7 @@ fn queued(seed: u64, terms: &[u64]) -> Kit {
     kit
 }
 
-/// Another replica's snapshot at an entry.
+/// Returns a checkpoint at entry `at`, as received in a snapshot from another replica.
 fn received(at: LogId, next_offset: i64) -> Checkpoint {
     Checkpoint {
         id: at,
@@ -116,7 +116,7 @@ fn a_log_whose_every_entry_was_truncated_begins_anew_and_has_not_forgotten() {
     let mut kit = kit.stop_and_start(SEGMENT_BYTES);
     for _ in 0..3 {
         assert_eq!(kit.log.state().last, None);
-        assert!(!kit.recovered.forgotten, "the mark's entries were truncated");
+        assert!(!kit.recovered.forgotten, "the entries below the flushed mark were truncated, not lost");
         kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
     }
     assert_eq!(kit.append_at(2, 0, Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() }), id(2, 0));
@@ -124,7 +124,7 @@ fn a_log_whose_every_entry_was_truncated_begins_anew_and_has_not_forgotten() {
 
 #[test]
 fn a_later_file_does_not_join_a_history_that_its_generation_has_ended() {
-    // Entries have the same sizes in both histories: only the missing file tells the two apart.
+    // The entries have the same sizes before and after the truncation, so only the new generation's first file distinguishes the two histories.
     for seed in 0..100 {
         let kit = queued(seed, &[1; 12]);
         kit.log.truncate_from(RaftIndex(2)).expect("not committed");
@@ -149,7 +149,7 @@ fn what_stood_before_a_received_checkpoint_is_gone_even_if_the_cut_was_not_recor
     let one = batch(21, 1, 10);
     kit.append(3, one.clone());
     kit.flush();
-    // The journal from before the purge, with the files as they are now.
+    // Combine the journal from before the purge with the current segment files.
     let fresh = Kit::new(SEGMENT_BYTES);
     put(&fresh, received(id(3, 20), 20));
     for name in kit.files(".log") {
@@ -158,9 +158,9 @@ fn what_stood_before_a_received_checkpoint_is_gone_even_if_the_cut_was_not_recor
     let kit = Kit::open(fresh.disk.crash_process(), SEGMENT_BYTES, false);
     assert_eq!(kit.log.state().purged, Some(id(3, 20)));
     assert_eq!(kit.log.state().last, Some(id(3, 21)));
-    assert_eq!(kit.log.local_log_start_offset(), Offset(20), "nothing of the other history");
+    assert_eq!(kit.log.local_log_start_offset(), Offset(20), "no entry from before the snapshot remains");
     assert_eq!(kit.read(20, 99, 21).expect("there"), stamped(&one, 20, 3));
-    // The cut is recorded now, whatever checkpoint comes next.
+    // Recovery has recorded the purge point, so it survives a later checkpoint.
     kit.checkpoint(20);
     let kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
     assert_eq!(kit.log.state().purged, Some(id(3, 20)));
@@ -188,7 +188,7 @@ fn a_log_that_began_anew_has_not_forgotten_what_it_had_before() {
         assert!(!kit.recovered.forgotten, "{:?}", kit.recovered);
         kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
     }
-    assert!(kit.files(".log").is_empty(), "and its files are removed");
+    assert!(kit.files(".log").is_empty(), "the old segment files are removed");
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn an_index_of_entries_that_were_cut_is_not_used_for_those_that_come_in_their_pl
     let (path, indexes) = (format!("{}/{}", directory(PARTITION), kit.files(".log")[1]), kit.files(INDEX).len());
     assert_eq!(indexes, 2);
     let disk = kit.disk.crash_process();
-    // Bytes that were never reported durable are lost, but their index is not.
+    // Lose the bytes that were never reported as durable, but keep their index file.
     disk.open(&path, disk::Open::Existing).expect("there").set_len(0).expect("the disk works");
     let kit = Kit::open(disk, LARGE, false);
     assert_eq!(kit.log.state().last, Some(id(1, 0)));
@@ -231,12 +231,12 @@ fn what_a_recovery_puts_aside_is_not_removed_for_older_cuts_with_higher_names() 
     let file = kit.disk.open(&path, disk::Open::Existing).expect("there");
     file.write_at(file.len().expect("a length"), &[std::io::IoSlice::new(&[7; 50])]).expect("the disk works");
     let kit = kit.restart(SEGMENT_BYTES);
-    let kept = kit.recovered.cut.as_ref().expect("junk behind the end").kept_as.clone().expect("there is space");
+    let kept = kit.recovered.cut.as_ref().expect("the garbage tail is truncated").kept_as.clone().expect("there is space");
     assert!(kit.disk.open(&kept, disk::Open::ReadOnly).is_ok(), "{kept} is kept");
     assert_eq!(kit.files(".cut").len(), 5);
 }
 
-/// A whole entry of a kind that this version does not know.
+/// Returns an intact entry of a kind that this version does not know.
 fn of_a_newer_version(base_offset: i64) -> Vec<u8> {
     let body = b"what only that one can read";
     let header = BatchHeader {
@@ -272,17 +272,17 @@ fn what_a_newer_version_wrote_is_neither_cut_nor_passed_over() {
     let journal = journal::Journal::open(Arc::new(disk.clone())).expect("a whole journal");
     let config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
     let refused = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, OpenAfter { clean: false });
-    let why = refused.expect_err("it may hold what was acknowledged").to_string();
+    let why = refused.expect_err("the entry may have been acknowledged").to_string();
     assert!(why.contains("kind 9: a newer version of Ottla wrote it"), "{why}");
     let left = disk.open(&path, disk::Open::ReadOnly).expect("there").len().expect("a length");
-    assert_eq!(left, end + u64::try_from(newer.len()).expect("small"), "nothing is cut");
-    // With one bit changed, the entry looks like any torn write, and is cut.
+    assert_eq!(left, end + u64::try_from(newer.len()).expect("small"), "nothing is truncated");
+    // With one bit flipped, the entry looks like a torn write and is truncated.
     disk.flip_bit(&path, left - 1, 0).expect("there");
     let kit = Kit::open(disk.crash_process(), SEGMENT_BYTES, false);
     assert_eq!(kit.recovered.cut.as_ref().map(|cut| cut.position), Some(end));
 }
 
-/// By this error the broker decides whether the process may go on.
+/// The broker relies on `LogError::Sync` to decide whether the process must stop.
 #[test]
 fn each_sync_of_a_recovery_that_fails_is_told_as_one() {
     for nth in 0.. {
@@ -303,7 +303,7 @@ fn each_sync_of_a_recovery_that_fails_is_told_as_one() {
     }
 }
 
-/// The logs of one topic, opened by one process after a kill -9.
+/// A process that is opening the logs of one topic after a kill -9.
 struct Starting {
     disk: MemDisk,
     journal: Arc<journal::Journal>,
@@ -319,7 +319,7 @@ impl Starting {
         PartitionId { partition: PartitionIndex(partition), ..PARTITION }
     }
 
-    /// Opens a log. Returns how many syncs that took.
+    /// Opens a log and returns the number of syncs that this required.
     fn open(&self, partition: i32, clean: bool) -> Result<u64, LogError> {
         let (before, config) =
             (self.disk.counters().syncs, LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() });
@@ -338,7 +338,7 @@ fn what_is_above_the_logs_of_a_topic_is_synced_once_after_a_kill() {
     }
     let again = Starting::of(first.disk.crash_process());
     let syncs: Vec<u64> = (0..3).map(|partition| again.open(partition, false).unwrap()).collect();
-    assert_eq!((syncs[1] + 3, syncs[2] + 3), (syncs[0], syncs[0]), "three directories are above each");
+    assert_eq!((syncs[1] + 3, syncs[2] + 3), (syncs[0], syncs[0]), "the three ancestor directories are synced once");
 }
 
 #[test]
@@ -350,7 +350,7 @@ fn a_log_that_was_made_has_a_durable_name_whatever_was_synced_before() {
         let starting = Starting::of(disk.crash_process());
         starting.open(0, clean).unwrap();
         starting.open(1, clean).unwrap();
-        // An earlier attempt got this far, and had no file descriptor left to sync with.
+        // Simulate an earlier attempt that created the directory and then ran out of file descriptors before syncing it.
         starting.journal.parents().will_make(Starting::id(2));
         starting.disk.create_dir_all(&directory(Starting::id(2))).unwrap();
         starting.open(2, clean).unwrap();

@@ -1,4 +1,4 @@
-//! Finds the holes of cleaned segments, while no broker runs.
+//! Finds the unreadable ranges in cleaned segments, for offline repair.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use crate::log::name::LOG;
 use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::{DamagedRange, Segment, path};
 
-/// Reads a cleaned segment in `dir`, and returns what cannot be read of it.
+/// Scans a cleaned segment in `dir` and returns its unreadable ranges.
 pub(super) fn holes(disk: &dyn Disk, dir: &str, listed: &CleanedFile) -> io::Result<Vec<Hole>> {
     let hole = |from, to, fault| Hole::of_cleaned(dir, listed, DamagedRange { from, to, fault });
     let (mut at, end, mut holes) = (Point::start_of(listed.name), listed.end, Vec::new());
@@ -20,6 +20,7 @@ pub(super) fn holes(disk: &dyn Disk, dir: &str, listed: &CleanedFile) -> io::Res
         opened => opened?,
     };
     file.evict()?;
+
     let is_short = file.len()? < end.pos;
     let segment = Segment::cleaned(dir, listed.clone(), file);
     let mut reader = EntryReader::entries(segment.file.as_ref(), end.pos);

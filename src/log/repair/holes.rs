@@ -1,4 +1,4 @@
-//! The ranges of a log that cannot be read, each as small as can be proven, and the lost entries that fill them.
+//! Computes the smallest provable unreadable ranges (holes) of a log, and the lost-entry placeholders that fill them.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ use crate::log::recovery::files::Files;
 use crate::log::recovery::scan::ScanResult;
 use crate::log::segment::DamagedRange;
 
-/// A range of a log that cannot be read.
+/// An unreadable range of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
-    /// What is gone, and where it was.
+    /// The affected bytes, entries and offsets.
     pub damage: Damage,
-    /// Whether it is the last part of its file, which may then become longer or shorter.
+    /// Whether the hole extends to the end of its file. If so, the repair may change the file's length.
     pub(super) ends_file: bool,
-    /// The terms of the entries in it. An entry that is not named here has the term of the one before it.
+    /// The terms of the entries in the hole. An entry that is not listed has the same term as the previous entry.
     terms: BTreeMap<RaftIndex, Term>,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Search<'a> {
     pub(super) dir: &'a str,
     pub(in crate::log) files: &'a Files,
     pub(super) outcome: &'a ScanResult,
-    /// Points that the journal knows.
+    /// The log positions recorded in the journal.
     pub(super) marks: &'a [FlushedPoint],
     pub(super) group: &'a GroupState,
 }
@@ -53,19 +53,19 @@ impl Search<'_> {
         holes
     }
 
-    /// The points that the journal knows between two others.
+    /// Returns the positions recorded in the journal that are strictly between `from` and `to`.
     fn within(&self, from: Point, to: Point) -> impl Iterator<Item = &FlushedPoint> {
         self.marks.iter().filter(move |mark| from.index < mark.id.index.next() && mark.id.index.next() < to.index)
     }
 
-    /// Holes for entries that are missing from the end of `file` on. They are divided among that file and the files in
-    /// which the journal knows points, so that each of these points is where the journal says.
+    /// Returns the holes for entries that are missing from the end of `file` onward. The entries are split between `file` and the files that the journal refers to, so that every position recorded in the journal remains valid.
     fn chain(&self, file: Option<(SegmentName, u64)>, gone: DamagedRange) -> Vec<Hole> {
         let (mut file, mut at, mut holes) = (file, gone.from, Vec::new());
         let to_end = |file: Option<(SegmentName, u64)>, from: Point, to: Point| {
             let (name, len) = file.unwrap_or_else(|| (self.name(from, to), 0));
             self.hole(name, true, DamagedRange { from, to: Point { pos: len.max(from.pos), ..to }, fault: gone.fault })
         };
+
         let mut marks: Vec<&FlushedPoint> =
             self.within(gone.from, Point { index: gone.to.index.next(), ..gone.to }).collect();
         marks.sort_by_key(|mark| mark.id.index);
@@ -84,13 +84,14 @@ impl Search<'_> {
                 at = point;
             }
         }
+
         if at.index < gone.to.index {
             holes.push(to_end(file, at, gone.to));
         }
         holes
     }
 
-    /// The name of a file that begins at one point and ends before another.
+    /// Returns the name for a missing segment file that starts at `from` and ends before `to`.
     fn name(&self, from: Point, to: Point) -> SegmentName {
         let next =
             self.files.live.iter().find(|file| file.name.first_index >= to.index).map(|file| file.name.generation);
@@ -104,7 +105,7 @@ impl Search<'_> {
         Hole { damage, ends_file, terms }
     }
 
-    /// The terms of lost entries as far as they are known: of the first one, and of those that begin another term.
+    /// Returns the known terms of the lost entries in `from..to`: the term of the first entry, and of each entry known to start a new term.
     fn terms(&self, from: RaftIndex, to: RaftIndex) -> BTreeMap<RaftIndex, Term> {
         let mut terms = BTreeMap::from([(from, self.term(from))]);
         let table = self.group.terms();
@@ -114,7 +115,7 @@ impl Search<'_> {
         terms
     }
 
-    /// The term of a lost entry, or the lowest that it can have had.
+    /// Returns the term of a lost entry, or a lower bound if the exact term is unknown.
     fn term(&self, index: RaftIndex) -> Term {
         let known = self.group.terms().filter(|(_, upto)| index <= *upto);
         let known = known.and_then(|(table, _)| table.term_at(index));
@@ -123,7 +124,7 @@ impl Search<'_> {
         known.or(before).or(self.group.cut().map(|cut| cut.term)).unwrap_or(Term(0))
     }
 
-    /// Where the log should begin, if the journal knows anything of it.
+    /// Returns the position at which the log should start, or `None` if the journal has no record of the log.
     fn first(&self) -> Option<Point> {
         let known = self.group.mark.is_some() || !self.group.checkpoints.is_empty();
         match self.group.cut() {
@@ -137,7 +138,7 @@ impl Search<'_> {
         }
     }
 
-    /// Holes for the files that are missing before the first one.
+    /// Returns the holes for files that are missing before the first existing file.
     fn beginning(&self) -> Vec<Hole> {
         let (Some(from), Some(next)) = (self.first(), self.files.live.first()) else { return Vec::new() };
         let to = Point::start_of(next.name);
@@ -148,7 +149,7 @@ impl Search<'_> {
         self.chain(None, DamagedRange { from, to, fault: Fault::Missing })
     }
 
-    /// Holes for the durable entries that are missing behind the log's end.
+    /// Returns the holes for durable entries that are missing after the end of the log.
     fn end(&self) -> Vec<Hole> {
         let last = self.marks.iter().max_by_key(|mark| mark.id.index).filter(|_| self.outcome.forgotten);
         let Some(mark) = last else { return Vec::new() };
@@ -162,15 +163,14 @@ impl Search<'_> {
 }
 
 impl Hole {
-    /// A hole in a cleaned segment, which keeps the length that the journal lists.
+    /// Creates a hole in a cleaned segment. The segment keeps the length that is recorded in the journal.
     pub(super) fn of_cleaned(dir: &str, listed: &CleanedFile, bad: DamagedRange) -> Self {
         let first = listed.term_at(bad.from.index).map(|term| (bad.from.index, term));
         let terms = listed.terms.iter().copied().chain(first).collect();
         Self { damage: bad.in_file(dir, listed.name), ends_file: false, terms }
     }
 
-    /// The lost entries that fill the hole: as many as there were, for as many offsets, in as many bytes unless the
-    /// file ends with it.
+    /// Returns the placeholders that fill the hole. They match the lost entries in count and offsets, and also in total size unless the hole is at the end of the file.
     pub(in crate::log) fn entries(&self) -> Result<Vec<LostEntry>, LogError> {
         let Damage { position, indexes, offsets, .. } = &self.damage;
         let count = indexes.end.0 - indexes.start.0;
@@ -178,6 +178,7 @@ impl Hole {
             true => 0,
             false => (position.end - position.start).saturating_sub(count * MIN_ENTRY_BYTES),
         };
+
         let mut offset = offsets.start;
         let mut entries = Vec::new();
         let mut term = Term(0);
@@ -190,6 +191,7 @@ impl Hole {
             entries.push(LostEntry::new(LogId { term, index }, offset, taken, body_bytes));
             offset = offset.plus(taken);
         }
+
         let all = bytes == 0 && offset == offsets.end && (self.ends_file || self.holds(count));
         if all { Ok(entries) } else { Err(LogError::Damaged(Box::new(self.damage.clone()))) }
     }
@@ -199,7 +201,7 @@ impl Hole {
     }
 }
 
-/// How many bytes the entries between two points take at least.
+/// Returns the minimum number of bytes that the entries between `from` and `to` occupy.
 fn room(from: Point, to: Point) -> u64 {
     (to.index.0 - from.index.0) * MIN_ENTRY_BYTES
 }

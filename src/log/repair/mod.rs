@@ -1,8 +1,8 @@
-//! Repairs of a damaged log.
+//! Detects and repairs log corruption.
 //!
-//! - `offline`: no broker runs. What cannot be read is given up, if the operator says so.
-//! - `online`: other replicas lend the bytes that are damaged here.
-//! - `scrub`: reads everything once in a while, so that damage is found while other replicas can still help.
+//! - `offline`: runs while the broker is stopped, and discards unreadable entries if the operator confirms.
+//! - `online`: restores corrupt bytes from other replicas.
+//! - `scrub`: periodically reads all data, to find corruption while other replicas still have a good copy.
 
 mod cleaned;
 mod holes;

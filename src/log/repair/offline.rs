@@ -1,11 +1,9 @@
-//! Repair, while no broker runs: finds what of a log cannot be read any more, and makes the rest usable.
+//! Offline repair: finds the unreadable parts of a log while the broker is stopped, and makes the rest of the log usable.
 //!
-//! [`examine`] reads every byte and changes nothing. [`Examined::apply`] fills each [`Hole`] with *lost* entries: as
-//! many as there were, for as many offsets, in as many bytes. So all other entries keep their index, offset and
-//! position, and the offset of a lost record is never given to another one. Readers skip lost entries.
+//! [`examine`] reads every byte and changes nothing. [`Examined::apply`] fills each [`Hole`] with *lost-entry placeholders* that match the original entries in count, offsets and size. All other entries therefore keep their index, offset and file position, and the offset of a lost record is never reused. Readers skip the placeholders.
 //!
 //! # Invariants
-//! - Bytes are overwritten only after a copy of them in another file is durable.
+//! - Bytes are overwritten only after they have been durably copied to another file.
 //! - After a crash at any point, the next repair finishes the work.
 
 use std::io::{self, IoSlice};
@@ -28,33 +26,33 @@ use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::path;
 use crate::protocol::batch::HEADER_BYTES;
 
-/// Bytes that are copied or written at a time.
+/// The number of bytes to copy or write at a time.
 const STEP_BYTES: usize = 1 << 20;
 
-/// What [`examine`] found in a log.
+/// The result of scanning a log with [`examine`].
 pub struct Examined {
     dir: String,
     files: Files,
     outcome: ScanResult,
     read_bytes: u64,
-    /// The newest checkpoint. A restart reads the entries behind it, which no durable state holds.
+    /// The id of the newest checkpoint. Recovery must replay the entries after it, because no durable state includes them.
     checkpoint: Option<LogId>,
-    /// The ranges that cannot be read, in the order of the log.
+    /// The unreadable ranges, in log order.
     pub holes: Vec<Hole>,
 }
 
-/// Reads a partition's log from its first byte to its end, and changes nothing. `group` is what the journal remembers
-/// of it. Blocks.
+/// Scans a partition's entire log without modifying it. `group` is the partition's state in the journal. Blocks.
 ///
 /// # Errors
-/// Errors of the disk.
+/// If a disk operation fails.
 pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<Examined, LogError> {
     let dir = directory(id);
     let files = Files::look(disk, &dir, group.cut())?;
     for file in &files.live {
         file.file.evict()?;
     }
-    // No point that the journal knows may lie inside a hole.
+
+    // Collect every position that the journal records, because none of them may end up inside a hole.
     let marks = group.checkpoints.iter().filter_map(Checkpoint::mark).chain(group.mark);
     let marks: Vec<FlushedPoint> = marks.filter(|mark| files.durable_by(mark) == Some(mark.id.index)).collect();
     let at = files.live.first().map(|file| Point::start_of(file.name)).unwrap_or_default();
@@ -68,6 +66,7 @@ pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<E
         last: None,
     };
     let outcome = scan.run(Start { file: 0, at, last, epochs: EpochTable::default() })?;
+
     let search = Search { dir: &dir, files: &files, outcome: &outcome, marks: &marks, group };
     let (mut holes, mut read_bytes) = (Vec::new(), outcome.read_bytes);
     for listed in group.cleaned.iter().flat_map(|manifest| &manifest.files) {
@@ -92,27 +91,27 @@ impl Examined {
         self.outcome.last
     }
 
-    /// Returns the first hole behind the newest checkpoint: a restart needs its entries, which no durable state holds.
+    /// Returns the first hole after the newest checkpoint. Recovery needs the entries in such a hole, because no durable state includes them.
     #[must_use]
     pub fn behind_checkpoint(&self) -> Option<&Hole> {
         let checkpoint = self.checkpoint.map(|id| id.index);
         self.holes.iter().find(|hole| checkpoint.is_none_or(|checkpoint| hole.damage.indexes.end.0 > checkpoint.0 + 1))
     }
 
-    /// Whether the group's voters are still known, from a checkpoint or from an entry that can be read.
+    /// Returns whether the group's membership is still known, from a checkpoint or from a readable entry.
     ///
     /// # Errors
-    /// Errors of the disk.
+    /// If a disk operation fails.
     pub fn has_membership(&self) -> Result<bool, LogError> {
         let mut found = self.checkpoint.is_some();
         self.raft_entries(RaftIndex(0), |_, kind, _| found |= kind == RaftEntryKind::Membership)?;
         Ok(found)
     }
 
-    /// Calls `each` with those of Raft's own entries from an index on that can be read.
+    /// Calls `each` for every readable Raft-internal entry at or after index `from`.
     ///
     /// # Errors
-    /// Errors of the disk.
+    /// If a disk operation fails.
     pub fn raft_entries(
         &self,
         from: RaftIndex,
@@ -138,11 +137,10 @@ impl Examined {
         Ok(())
     }
 
-    /// Fills the holes with lost entries, oldest first. Returns for each where the bytes are kept that stood there, if
-    /// any did. Blocks.
+    /// Fills the holes with lost-entry placeholders, oldest first. For each hole, returns the path of the file that preserves the overwritten bytes, or `None` if there were none. Blocks.
     ///
     /// # Errors
-    /// [`LogError::Full`] if there is no space for the copies; other errors of the disk.
+    /// [`LogError::Full`] if there is no space for the backup copies, or another disk error.
     pub fn apply(&self, disk: &dyn Disk) -> Result<Vec<Option<String>>, LogError> {
         let mut kept = Vec::with_capacity(self.holes.len());
         for hole in &self.holes {
@@ -162,10 +160,12 @@ impl Examined {
             Err(error) if error.kind() == io::ErrorKind::NotFound => disk.open(&log, Open::New)?,
             other => other?,
         };
+
         let position = hole.damage.position.clone();
         let stands = position.start < position.end.min(file.len()?);
         let kept_as = if stands { Some(self.keep(disk, file.as_ref(), hole)?) } else { None };
         remove_if_there(disk, &path(dir, name, INDEX))?;
+
         let mut pos = position.start;
         for lost in hole.entries()? {
             pos = write(file.as_ref(), pos, &lost)?;
@@ -178,14 +178,14 @@ impl Examined {
         Ok(kept_as)
     }
 
-    /// Copies the bytes that stand in a hole to another file; durable on return.
+    /// Copies the current bytes of a hole to a backup file and returns its path. The copy is durable on return.
     fn keep(&self, disk: &dyn Disk, file: &dyn DiskFile, hole: &Hole) -> io::Result<String> {
         let stem = format!("{}/{}-{:020}", self.dir, hole.damage.segment, hole.damage.position.start);
         let mut to = format!("{stem}{DAMAGED}");
         let mut number = 1;
         let copy = loop {
             match disk.open(&to, Open::New) {
-                // An earlier repair, maybe an interrupted one, made this copy: it stays.
+                // Keep the copy from an earlier, possibly interrupted, repair and pick another name.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     number += 1;
                     to = format!("{stem}-{number}{DAMAGED}");
@@ -193,6 +193,7 @@ impl Examined {
                 other => break other?,
             }
         };
+
         let (mut at, mut buf) = (hole.damage.position.start, vec![0; STEP_BYTES]);
         while at < hole.damage.position.end {
             let want = usize::try_from(hole.damage.position.end - at).unwrap_or(STEP_BYTES).min(STEP_BYTES);
@@ -213,7 +214,7 @@ fn directory_of(hole: &Hole) -> &str {
     hole.damage.path.rsplit_once('/').map_or("", |(dir, _)| dir)
 }
 
-/// Writes a lost entry. Returns where it ends.
+/// Writes a lost-entry placeholder at `pos` and returns its end position.
 fn write(file: &dyn DiskFile, pos: u64, lost: &LostEntry) -> io::Result<u64> {
     file.write_at(pos, &[IoSlice::new(&lost.header)])?;
     let mut at = pos + u64::try_from(lost.header.len()).expect("a length");

@@ -1,14 +1,12 @@
-//! Mending: damaged entries are written anew from another replica's log, while this one is in use.
+//! Online repair: rewrites corrupt entries from another replica's log while the local log is in use.
 //!
-//! Raft never gives one term and index to two entries, and two logs that share an entry share all before it. This log
-//! knows the term and index of an entry at or behind the damage: the [`Gap::witness`]. A replica that has that entry
-//! has those that stood here, too. They are written to their places, byte for byte. A crash at any point leaves each
-//! sector as it was or as it should be. Damage that is left is found and mended again.
+//! By Raft's Log Matching Property, a term and index identify a unique entry, and two logs that share an entry also share all earlier entries. The local log knows the term and index of an entry at or after the end of the corrupt range: the [`Gap::witness`]. Any replica that has the witness therefore also has the original entries, which are written back in place, byte for byte.
+//!
+//! A crash at any point leaves each sector either unchanged or correct. Any remaining corruption is detected and repaired again.
 //!
 //! # Invariants
-//! - `lost-stays-lost`: an entry that can be read is never changed, and no offset gets another record than it had. What
-//!   the other replica lends must begin and end exactly where the damage does (CRC, length, offset, index, term).
-//! - What was written is durable, and was read back, before any of it is served.
+//! - `lost-stays-lost`: a readable entry is never changed, and no offset is ever assigned to a different record. The entries from the other replica must start and end exactly at the bounds of the corrupt range (CRC, length, offset, index and term are checked).
+//! - Repaired bytes are synced and read back before any of them are served.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -24,27 +22,27 @@ use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::{DamagedRange, Segment};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
-/// The bytes that an entry's CRC does not cover: base offset, length, epoch, magic, and the CRC itself.
+/// The length of the header prefix that an entry's CRC does not cover: base offset, length, epoch, magic and the CRC itself.
 const OUTSIDE_CRC: usize = 21;
 
-/// Why entries of another replica are not taken.
+/// An error from repairing a log with another replica's entries.
 #[derive(Debug, thiserror::Error)]
 pub enum MendError {
-    /// They are not those that stood here. Nothing was written.
-    #[error("what was fetched does not fit at entry {at}: {why}")]
+    /// The fetched entries do not match the corrupt range. Nothing was written.
+    #[error("the fetched data does not match the corrupt range at entry {at}: {why}")]
     Unfit {
-        /// The entry.
+        /// The index of the first mismatching entry.
         at: RaftIndex,
-        /// What is wrong.
+        /// A description of the mismatch.
         why: String,
     },
-    /// An entry can be read here, and is another one there. The replicas differ, and that is no damage of a disk.
-    #[error("replica-divergence: entry {0} can be read here, and is another one there")]
+    /// A locally readable entry differs from the other replica's entry. The replicas have diverged, which disk corruption cannot explain.
+    #[error("replica-divergence: entry {0} is readable locally but differs on the other replica")]
     Differs(RaftIndex),
-    /// The damage is not there any more: it was truncated, deleted or mended.
-    #[error("the damage is not there any more")]
+    /// The corrupt range no longer exists, because it was truncated, deleted or repaired.
+    #[error("the corrupt range no longer exists")]
     Gone,
-    /// An error of this log.
+    /// An operation on the local log failed.
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -55,49 +53,48 @@ impl From<io::Error> for MendError {
     }
 }
 
-/// A damaged range, to be filled with another replica's entries.
+/// A corrupt range that can be repaired with another replica's entries.
 #[derive(Debug)]
 pub struct Gap {
     segment: Arc<Segment>,
     bad: DamagedRange,
-    /// Up to where it is filled.
+    /// The position up to which the range has been repaired.
     at: Point,
     floor: Term,
-    /// An entry at or behind the gap's end. A replica that has it has the entries that stood in the gap.
+    /// An entry at or after the end of the range. Any replica that has this entry also has the range's original entries.
     pub witness: LogId,
 }
 
 impl Gap {
-    /// Returns the entries that are still missing.
+    /// Returns the indexes of the entries that still need to be fetched.
     #[must_use]
     pub fn wanted(&self) -> Range<RaftIndex> {
         self.at.index..self.bad.to.index
     }
 
-    /// Returns the whole damaged range, for log messages.
+    /// Returns the entire corrupt range, for log messages.
     #[must_use]
     pub fn damage(&self) -> Damage {
         self.segment.damage(self.bad)
     }
 
-    /// Whether a sealed file ends with the gap: it is then unknown how long that file was.
+    /// Returns whether the range extends to the end of a sealed segment. If so, the file's original length is unknown.
     fn ends_file(&self) -> bool {
         let state = self.segment.lock();
         state.sealed && state.end == self.bad.to
     }
 }
 
-/// What is damaged in a log, after a closer look.
+/// The corrupt ranges that remain in a log after rereading it.
 #[derive(Debug, Default)]
 pub struct Gaps {
-    /// The ranges that can be filled, last first: what stands behind a range proves what stood in it.
+    /// The repairable ranges, last first, because the entries after a range identify the entries that it contained.
     pub gaps: Vec<Gap>,
-    /// The ranges that cannot be filled, since nothing says which entries stood there. Filling a gap behind them may
-    /// change that.
+    /// The ranges that cannot be repaired yet, because no witness identifies their original entries. Repairing a later range may provide one.
     pub unproven: Vec<Damage>,
 }
 
-/// A checked entry from another replica.
+/// A verified entry from another replica.
 struct Fetched {
     at: Point,
     next: Point,
@@ -106,37 +103,37 @@ struct Fetched {
 }
 
 impl Log {
-    /// Reports damage to this damage handler from now on.
+    /// Sets the handler that is notified of corruption.
     pub fn set_damage_handler(&self, damage_handler: Box<dyn DamageHandler>) {
-        // There is one broker, which sets it once.
+        // The broker sets the handler only once, so the result can be ignored.
         drop(self.damage_handler.set(damage_handler));
     }
 
-    /// Whether damage that is found gets mended, so that it is worth waiting for.
+    /// Returns whether corruption in this log is repaired automatically, in which case readers can wait for the repair.
     #[must_use]
     pub fn mends_damage(&self) -> bool {
         self.damage_handler.get().is_some_and(|damage_handler| damage_handler.mends())
     }
 
-    /// Reports new damage.
+    /// Reports newly found corrupt ranges to the handler.
     pub(in crate::log) fn report_damage(&self, found: &[Damage]) {
-        // When a log has ended, its files may be another replica's.
+        // The files of a closed log may already belong to another replica.
         if let Some(damage_handler) = self.damage_handler.get().filter(|_| !self.is_closed()) {
             found.iter().for_each(|damage| damage_handler.found(damage));
         }
     }
 
-    /// Records damage that a reader met, as narrowly as possible. Blocks.
+    /// Records corruption that a reader found at `at`, making the range as small as possible. Blocks.
     pub(in crate::log) fn record_damage(
         &self,
         segment: &Arc<Segment>,
         at: Point,
         fault: Fault,
     ) -> io::Result<DamagedRange> {
-        // The index says where damage ends. Loading it may find more damage, and records that.
+        // The index bounds the corrupt range. Loading it may find and record more corruption.
         self.load_index(segment)?;
         let bad = {
-            // No truncation comes between: what was truncated is not damaged.
+            // Hold the writer lock to exclude truncations, so that truncated entries are not reported as corrupt.
             let _writer = self.writer();
             let (known, end) = {
                 let state = segment.lock();
@@ -150,6 +147,7 @@ impl Log {
             {
                 return Ok(known.unwrap_or(bad));
             }
+
             let mark = segment.lock().index.as_ref().and_then(|index| index.after(at.pos));
             let floor = if segment.cleaned.is_some() { Term(0) } else { self.floor(at.index) };
             let to = segment.damage_end(at, fault, mark.unwrap_or(end), floor)?;
@@ -161,7 +159,7 @@ impl Log {
         Ok(bad)
     }
 
-    /// Records that a segment ends before it should.
+    /// Records that entries are missing from the end of a segment.
     pub(in crate::log) fn note_missing(&self, segment: &Arc<Segment>, at: Point, end: Point) {
         let bad = DamagedRange { from: at, to: end, fault: Fault::Missing };
         let is_new = {
@@ -174,7 +172,7 @@ impl Log {
         }
     }
 
-    /// The entry at a point, if it is whole and has the right term, and the point behind it.
+    /// Returns the bytes and end position of the entry at `at`, if the entry is intact and has the expected term.
     pub(super) fn read_intact(&self, segment: &Segment, at: Point, end: Point) -> io::Result<Option<(Bytes, Point)>> {
         let mut walker = segment.entries(end.pos);
         let Ok((header, next)) = walker.entry(at)? else { return Ok(None) };
@@ -190,16 +188,16 @@ impl Log {
         shared.cleaned.segments.iter().chain(&shared.segments).any(|it| Arc::ptr_eq(it, segment))
     }
 
-    /// The lowest term that an entry can have.
+    /// Returns a lower bound for the term of the entry at `index`.
     fn floor(&self, index: RaftIndex) -> Term {
         let before = self.shared().id_before(index).filter(|id| id.index.next() == index);
         before.map_or(Term(0), |before| before.term)
     }
 
-    /// Reads again what was known to be damaged when the log was open before: a start does not read all of it. Blocks.
+    /// Rereads the ranges that were known to be corrupt before the log was reopened, because recovery does not scan the entire log. Blocks.
     ///
     /// # Errors
-    /// Errors of the disk.
+    /// If a disk operation fails.
     pub fn recheck(&self, known: &[Damage]) -> Result<(), LogError> {
         for indexes in known.iter().map(|damage| &damage.indexes) {
             let mut next = indexes.start;
@@ -212,7 +210,7 @@ impl Log {
                 next = match walked {
                     Ok(()) => read,
                     Err(LogError::Damaged(damage)) => damage.indexes.end,
-                    // It was purged or truncated.
+                    // The range was purged or truncated.
                     Err(LogError::NoSuchEntries { .. }) => break,
                     Err(error) => return Err(error),
                 };
@@ -221,10 +219,10 @@ impl Log {
         Ok(())
     }
 
-    /// Reads all known damage again: what can be read is served again, and the rest is narrowed down. Blocks.
+    /// Rereads all known corrupt ranges and returns those that need repair. Parts that turn out to be readable are served again. Blocks.
     ///
     /// # Errors
-    /// Errors of the disk.
+    /// If a disk operation fails.
     pub fn gaps(&self) -> Result<Gaps, LogError> {
         let mut found = Gaps::default();
         let segments = self.shared().segments.clone();
@@ -232,7 +230,7 @@ impl Log {
             let known = segment.lock().all_bad().to_vec();
             for bad in known.into_iter().rev() {
                 if self.state().purged.is_some_and(|purged| bad.to.index <= purged.index.next()) {
-                    // It lies below the raft cut: no reader can ask for it any more.
+                    // The range is purged, so no reader can request it.
                     continue;
                 }
                 let narrow = self.narrow(segment, bad)?;
@@ -253,7 +251,7 @@ impl Log {
         Ok(found)
     }
 
-    /// The parts of a damaged range that cannot be read.
+    /// Returns the parts of a corrupt range that are actually unreadable.
     fn narrow(&self, segment: &Segment, bad: DamagedRange) -> Result<Vec<DamagedRange>, LogError> {
         if bad.from.pos == bad.to.pos {
             return Ok(vec![bad]);
@@ -263,7 +261,7 @@ impl Log {
         while at.pos < bad.to.pos && at.index < bad.to.index {
             let term = self.shared().epochs.term_at(at.index);
             let fault = match walker.entry(at)? {
-                // An entry counts as damaged if its term is not known: only the term could show which entry it is.
+                // An entry whose expected term is unknown counts as corrupt, because only the term can confirm its identity.
                 Ok((header, next)) if term == Some(term_of(&header)) => {
                     at = next;
                     continue;
@@ -275,16 +273,16 @@ impl Log {
             parts.push(DamagedRange { from: at, to, fault });
             at = to;
         }
-        // If the walk ended elsewhere than the damage does, it followed bytes that were no entries.
+        // If the scan did not end exactly at the end of the range, it misread other bytes as entries, so keep the whole range.
         Ok(if at == bad.to { parts } else { vec![bad] })
     }
 
-    /// An entry that proves what stood in a damaged range, and the term of the entry before the range.
+    /// Returns a witness that identifies the original entries of a corrupt range, and the term of the entry before the range.
     fn witness(&self, segment: &Arc<Segment>, bad: DamagedRange) -> Option<(LogId, Term)> {
         let floor = self.floor(bad.from.index);
         let group = self.journal.group(self.id);
         let last = RaftIndex(bad.to.index.0.checked_sub(1)?);
-        // The journal is asked first, since what it knows was not read from this log.
+        // Prefer the journal, because its data was not read from the corrupt log.
         let known = group.terms().filter(|(_, upto)| last <= *upto);
         if let Some(term) = known.and_then(|(table, _)| table.term_at(last)) {
             return Some((LogId { term, index: last }, floor));
@@ -293,6 +291,7 @@ impl Log {
         if let Some(id) = marked.into_iter().find(|id| id.index == last) {
             return Some((id, floor));
         }
+
         let shared = self.shared();
         if shared.last.is_none_or(|last| last.index < bad.to.index) {
             return None;
@@ -304,12 +303,10 @@ impl Log {
         Some((LogId { term, index: bad.to.index }, floor))
     }
 
-    /// Returns whole entries from the start of `range` on, as they are stored, for a replica on which they are damaged:
-    /// at least one, and more while they fit into `max_bytes`. Blocks.
+    /// Reads stored entries from the start of `range`, to repair another replica's corrupt copy. Returns at least one complete entry, and more while they fit in `max_bytes`. Blocks.
     ///
     /// # Errors
-    /// [`LogError::NoSuchEntries`] if this log lacks the witness or some of the entries; [`LogError::Damaged`] if the
-    /// first cannot be read here either.
+    /// [`LogError::NoSuchEntries`] if this log does not have the witness or some of the entries, or [`LogError::Damaged`] if the first entry is also unreadable on this replica.
     pub fn read_for_repair(&self, range: Range<RaftIndex>, witness: LogId, max_bytes: u64) -> Result<Bytes, LogError> {
         let asked = range.clone();
         let has_witness = || match self.id_at(witness.index) == Some(witness) && witness.index.next() >= asked.end {
@@ -320,6 +317,7 @@ impl Log {
             }
         };
         has_witness()?;
+
         let (mut lent, mut lost) = (Vec::new(), None);
         let max = usize::try_from(max_bytes).unwrap_or(usize::MAX);
         self.walk(range, true, |segment, met| {
@@ -333,7 +331,8 @@ impl Log {
             lent.extend_from_slice(met.bytes);
             Ok(true)
         })?;
-        // If entries were truncated meanwhile, a new leader's may have been read in their place.
+
+        // Check again, because a concurrent truncation could have replaced the entries with those of a new leader.
         has_witness()?;
         match lost {
             Some(lost) if lent.is_empty() => Err(LogError::Damaged(Box::new(lost))),
@@ -341,17 +340,17 @@ impl Log {
         }
     }
 
-    /// Fills a gap with entries from [`Gap::wanted`] on, lent by a replica that has the witness. They are durable on
-    /// return. Returns whether the gap is full, and served again. Blocks.
+    /// Repairs a corrupt range with entries fetched from a replica that has the witness. The entries must start at the beginning of [`Gap::wanted`], and are durable on return. Returns whether the range is completely repaired and is served again. Blocks.
     ///
     /// # Errors
     /// See [`MendError`].
     pub fn mend(&self, gap: &mut Gap, lent: &Bytes) -> Result<bool, MendError> {
         let entries = self.check_lent(gap, lent)?;
-        let last = entries.last().expect("one entry at least was checked");
+        let last = entries.last().expect("at least one entry was verified");
         let (next, floor) = (last.next, last.id.term);
+
         {
-            // Under this lock nothing is appended, truncated or deleted.
+            // The writer lock excludes appends, truncations and deletions.
             let writer = self.writer();
             self.check_writable(&writer)?;
             self.check_still_there(gap)?;
@@ -363,8 +362,10 @@ impl Log {
                 }
             }
         }
-        // Without the lock, so that appends go on: this may take long.
+
+        // The sync may be slow, so run it without the lock to let appends continue.
         self.sync_if_live(&gap.segment)?;
+
         let writer = self.writer();
         self.check_writable(&writer)?;
         self.check_still_there(gap)?;
@@ -385,8 +386,7 @@ impl Log {
         if is_there { Ok(()) } else { Err(MendError::Gone) }
     }
 
-    /// Syncs a segment that was written to in place, while appends go on. An error does not count if the segment was
-    /// deleted meanwhile or the log has ended: the file may be another replica's.
+    /// Syncs a segment that was modified in place, without blocking appends. Errors are ignored if the segment was deleted or the log was closed in the meantime, because the file may then belong to another replica.
     pub(super) fn sync_if_live(&self, segment: &Arc<Segment>) -> Result<(), LogError> {
         match segment.file.sync() {
             Err(error) if self.is_live(segment) && !self.is_closed() => Err(self.unless_full(LogError::Io(error))),
@@ -401,7 +401,7 @@ impl Log {
         error
     }
 
-    /// Checks that all of what was lent are the wanted entries, before any is written.
+    /// Verifies that all fetched entries belong in the corrupt range, before any of them is written.
     fn check_lent(&self, gap: &Gap, lent: &Bytes) -> Result<Vec<Fetched>, MendError> {
         let known = self.journal.group(self.id).terms();
         let (mut at, mut term, mut from, mut entries) = (gap.at, gap.floor, 0, Vec::new());
@@ -415,6 +415,7 @@ impl Log {
             if !is_intact(&bytes) {
                 return Err(unfit(&Fault::Crc));
             }
+
             let found = term_of(&header);
             let exact =
                 known.as_ref().filter(|(_, upto)| at.index <= *upto).and_then(|(table, _)| table.term_at(at.index));
@@ -422,27 +423,29 @@ impl Log {
                 return Err(unfit(&Fault::Epoch(header.leader_epoch)));
             }
             if kind_of(&header) == Some(RaftEntryKind::Lost) {
-                return Err(unfit(&"it is lost there too"));
+                return Err(unfit(&"the entry is also lost on the other replica"));
             }
+
             let to = gap.bad.to;
             let ends =
                 (next.index == to.index).then_some(next.offset == to.offset && (gap.ends_file() || next.pos == to.pos));
             let room = limit.saturating_sub(next.pos)
                 >= to.index.0.saturating_sub(next.index.0).saturating_mul(MIN_ENTRY_BYTES);
             if next.index > to.index || ends == Some(false) || next.offset > to.offset || !room {
-                return Err(unfit(&"it does not end where the damage ends"));
+                return Err(unfit(&"the entries do not end at the end of the corrupt range"));
             }
+
             from += bytes.len();
             entries.push(Fetched { at, next, id: LogId { term: found, index: at.index }, bytes });
             (at, term) = (next, found);
         }
         if entries.is_empty() {
-            return Err(MendError::Unfit { at: at.index, why: "nothing was lent".to_owned() });
+            return Err(MendError::Unfit { at: at.index, why: "the other replica returned no entries".to_owned() });
         }
         Ok(entries)
     }
 
-    /// Reads a filled gap back, and serves it from now on.
+    /// Reads a repaired range back to verify it, and makes it available to readers again.
     fn end_repair(&self, gap: &Gap, last: LogId, end: Point) -> Result<(), MendError> {
         let file = gap.segment.file.as_ref();
         let mut walker = EntryReader::entries(file, end.pos);
@@ -455,12 +458,14 @@ impl Log {
                 }
             }
         }
+
         let ends_file = gap.ends_file();
         if ends_file && end.pos < gap.bad.to.pos {
-            // The damaged bytes were longer than the entries: cut off the rest.
+            // The corrupt range was longer than the original entries, so truncate the excess.
             let cut = file.set_len(end.pos).and_then(|()| file.sync());
             cut.map_err(|error| self.unless_full(LogError::Io(error)))?;
         }
+
         let mut guard = self.shared_mut();
         let shared = &mut *guard;
         let mut state = gap.segment.lock();
@@ -469,7 +474,7 @@ impl Log {
         state.replace_bad(gap.bad, &[]);
         drop(state);
         for known in [&mut shared.last, &mut shared.flushed] {
-            // The term of a damaged last entry was a guess.
+            // If the log's last entry was corrupt, its term was only a guess. Replace it with the actual term.
             if known.is_some_and(|known| known.index == last.index) {
                 *known = Some(last);
             }
@@ -478,14 +483,14 @@ impl Log {
     }
 }
 
-/// Whether the entry is in its place already, byte for byte.
+/// Returns whether the segment already contains exactly the bytes of the fetched entry.
 fn is_same(gap: &Gap, entry: &Fetched) -> Result<bool, MendError> {
     let mut walker = gap.segment.entries(entry.next.pos);
     let stands = walker.bytes(entry.at.pos, entry.bytes.len())?;
     if *stands == *entry.bytes {
         return Ok(true);
     }
-    // If the damage lies outside of what the CRC covers, the rest can be read, and must be the same.
+    // If only fields outside the CRC are corrupt, the rest of the local entry is intact and must match the fetched entry.
     let is_readable = stands.len() == entry.bytes.len() && stands.len() >= HEADER_BYTES && is_intact(stands);
     let differs = is_readable && stands[OUTSIDE_CRC..] != entry.bytes[OUTSIDE_CRC..];
     if differs { Err(MendError::Differs(entry.at.index)) } else { Ok(false) }

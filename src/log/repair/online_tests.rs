@@ -1,4 +1,4 @@
-//! Damage of every kind is mended with another replica's entries. Entries that did not stand there are refused.
+//! Tests that online repair fixes every kind of corruption with another replica's entries, and rejects entries that do not match.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +17,7 @@ use crate::sync::Mutex;
 
 const SEGMENT_BYTES: u64 = 2500;
 
-/// A log of some segments and terms, with Raft's own entries between the records, all durable and marked. Every third
-/// seed has a checkpoint. Logs of one seed differ only in where segments end.
+/// Creates a fully flushed log with several segments and terms, and Raft-internal entries between the batches. Every third seed also gets a checkpoint. Logs with the same seed differ only in their segment boundaries.
 fn replica(seed: u64, segment_bytes: u64) -> Kit {
     let kit = Kit::new(segment_bytes);
     kit.append_raft(1, RaftEntryKind::Membership, b"three voters");
@@ -55,7 +54,7 @@ fn path(name: &str) -> String {
     format!("{}/{name}", directory(PARTITION))
 }
 
-/// Mends all damage of one log with entries of another, a few at a time.
+/// Repairs all corruption in `log` with entries from `from`, a few at a time.
 fn mend(log: &Log, from: &Log) -> Result<(), MendError> {
     loop {
         let found = log.gaps()?;
@@ -72,7 +71,7 @@ fn mend(log: &Log, from: &Log) -> Result<(), MendError> {
     }
 }
 
-/// All of a log, as it is read by index and as it is fetched, and its epochs.
+/// Returns a log's entries as read by index, its bytes as fetched by a consumer, and its epoch table.
 fn contents(kit: &Kit) -> (Vec<entry::StoredEntry>, Vec<u8>, Vec<epochs::EpochStart>) {
     let state = kit.log.state();
     let end = state.last.expect("there are entries").index.next();
@@ -90,22 +89,22 @@ fn contents(kit: &Kit) -> (Vec<entry::StoredEntry>, Vec<u8>, Vec<epochs::EpochSt
     (stored, fetched, kit.log.epochs())
 }
 
-/// Checks that two logs hold the same, in each way of reading them.
+/// Asserts that two logs have the same contents through every read path.
 fn assert_same(one: &Kit, other: &Kit, what: &str) {
     let (one, other) = (contents(one), contents(other));
     let differ = one.0.iter().zip(&other.0).find(|(one, other)| one != other);
     assert!(differ.is_none() && one.0.len() == other.0.len(), "{what}: entry {:?}", differ.map(|(one, _)| one.id));
     assert_eq!(one.2, other.2, "{what}");
-    assert!(one.1 == other.1, "{what}: what is fetched, {} and {} bytes", one.1.len(), other.1.len());
+    assert!(one.1 == other.1, "{what}: the fetched data differs ({} and {} bytes)", one.1.len(), other.1.len());
 }
 
-/// Checks that a log has no damage, and the same bytes as before up to the data's end.
+/// Asserts that a log has no corruption, and that its files match `before` up to the end of the data.
 fn assert_whole(kit: &Kit, before: &BTreeMap<String, Vec<u8>>, what: &str) {
     assert!(kit.log.damage().is_empty(), "{what}: {:?}", kit.log.damage());
     for (name, bytes) in before {
         let now = &logs(&kit.disk)[name];
         let shorter = now.len().min(bytes.len());
-        assert!(now[..shorter] == bytes[..shorter], "{what}: {name} is as it was");
+        assert!(now[..shorter] == bytes[..shorter], "{what}: {name} has its original contents");
         assert!(now[shorter..].iter().chain(&bytes[shorter..]).all(|byte| *byte == 0), "{what}: {name}");
     }
 }
@@ -125,7 +124,7 @@ fn any_flipped_bit_is_mended_and_nothing_else_changes() {
         let pos = (seed * 7919) % u64::try_from(len).expect("small");
         disk.flip_bit(&path(name), pos, u32::try_from(seed % 8).expect("small")).expect("there");
         let kit = Kit::open(disk, SEGMENT_BYTES, seed % 2 == 0);
-        // The scrub meets what a start does not read back.
+        // The scrub finds corruption in the parts that recovery does not scan.
         let mut place = None;
         loop {
             place = kit.log.scrub(place, 300, false).expect("the disk works").next;
@@ -141,7 +140,7 @@ fn any_flipped_bit_is_mended_and_nothing_else_changes() {
         assert!(!kit.recovered.forgotten && kit.recovered.damage.is_empty(), "seed {seed}: {:?}", kit.recovered);
         assert_same(&kit, &peer, &format!("seed {seed}"));
     }
-    assert!(found > 250, "damage is found: {found}");
+    assert!(found > 250, "corruption was detected in only {found} runs");
 }
 
 #[test]
@@ -159,7 +158,7 @@ fn several_damages_are_mended_together() {
         }
         let kit = Kit::open(disk, SEGMENT_BYTES, false);
         if kit.recovered.forgotten {
-            // Too much of its end is damaged to know what stood there: the replica is filled anew.
+            // The tail is too corrupt to identify its original entries, so the replica would have to be rebuilt.
             forgotten += 1;
             continue;
         }
@@ -171,7 +170,7 @@ fn several_damages_are_mended_together() {
         assert_whole(&kit, &before, &format!("seed {seed}"));
         assert_same(&kit, &peer, &format!("seed {seed}"));
     }
-    assert!(forgotten <= 5, "{forgotten} of 100 are called forgotten");
+    assert!(forgotten <= 5, "{forgotten} of 100 logs report lost entries");
 }
 
 #[test]
@@ -200,7 +199,7 @@ fn files_that_are_too_short_are_filled() {
     }
 }
 
-/// A log with damage in two segments.
+/// Returns a log with corruption in two segments, and the original contents of its files.
 fn damaged(seed: u64) -> (Kit, BTreeMap<String, Vec<u8>>) {
     let kit = replica(1, SEGMENT_BYTES);
     let disk = kit.disk.crash_process().seeded(seed);
@@ -233,7 +232,7 @@ fn a_mending_that_is_cut_short_is_finished_by_the_next() {
             assert!(!kit.recovered.forgotten && kit.recovered.cut.is_none(), "cut at {op}: {:?}", kit.recovered);
             mend(&kit.log, &peer.log).expect("the disk works");
             assert_whole(&kit, &before, &format!("cut at {op}"));
-            assert_same(&kit, &peer, "mended");
+            assert_same(&kit, &peer, "repaired");
         }
     }
 }
@@ -252,14 +251,14 @@ fn nothing_is_taken_that_did_not_stand_there() {
     };
     refused(Bytes::new(), "nothing");
     for cut in 1..good.len() {
-        refused(good.slice(..cut), "an entry that is cut");
+        refused(good.slice(..cut), "a truncated entry");
     }
     for at in 0..good.len() {
         let mut bad = good.to_vec();
         bad[at] ^= 4;
         refused(bad.into(), "a flipped bit");
     }
-    refused([&good[..], &good[..]].concat().into(), "more than was asked for");
+    refused([&good[..], &good[..]].concat().into(), "more entries than requested");
     assert!(kit.log.mend(&mut gap, &good).expect("it fits"));
 }
 
@@ -285,7 +284,7 @@ fn a_replica_with_another_history_lends_nothing() {
 
 #[test]
 fn an_entry_that_can_be_read_is_never_changed() {
-    // All of a segment counts as damaged, though one entry is, when no index says where the next one begins.
+    // Without an index to locate the next entry, one corrupt entry makes the entire segment count as corrupt.
     let kit = replica(2, SEGMENT_BYTES);
     let disk = kit.disk.crash_process();
     let before = logs(&disk);
@@ -303,10 +302,10 @@ fn an_entry_that_can_be_read_is_never_changed() {
     let bytes_before = kit.disk.counters().bytes_written;
     let peer = replica(2, SEGMENT_BYTES);
     mend(&kit.log, &peer.log).expect("the disk works");
-    assert_whole(&kit, &before, "mended");
+    assert_whole(&kit, &before, "repaired");
     let written = kit.disk.counters().bytes_written - bytes_before;
     assert!(written < 1200, "one entry was written, not all: {written} bytes");
-    assert_same(&kit, &peer, "mended");
+    assert_same(&kit, &peer, "repaired");
 }
 
 #[derive(Default)]
@@ -366,7 +365,7 @@ fn what_is_whole_in_memory_is_written_again() {
     let disk = kit.disk.after_power_cut();
     for (name, bytes) in before {
         let now = &logs(&disk)[&name];
-        assert!(now.starts_with(&bytes[..now.len().min(bytes.len())]), "{name} is as it was, on the device too");
+        assert!(now.starts_with(&bytes[..now.len().min(bytes.len())]), "{name} has its original contents on disk");
     }
     let kit = Kit::open(disk, SEGMENT_BYTES, false);
     assert!(kit.recovered.damage.is_empty() && kit.log.state().log_end_offset > Offset(0));
@@ -381,7 +380,7 @@ fn a_log_that_has_ended_is_neither_mended_nor_written_again() {
     let ops = kit.disk.ops();
     let mended = kit.log.mend(&mut gap, &lent);
     assert!(matches!(mended, Err(MendError::Log(LogError::Closed))), "{mended:?}");
-    assert_eq!(kit.disk.ops(), ops, "its files may be another's by now");
+    assert_eq!(kit.disk.ops(), ops, "a closed log must not touch its files");
 
     let name = peer.files(".log")[1].clone();
     peer.disk.rot_bit(&path(&name), 900, 5).expect("there");
@@ -405,7 +404,7 @@ fn damage_that_a_start_does_not_read_is_known_again_if_it_was_before() {
     disk.flip_bit(&path(&name), 900, 5).expect("there");
     let open = || Kit::open(disk.clone(), SEGMENT_BYTES, false);
     let first = open();
-    assert!(first.recovered.damage.is_empty(), "it lies below the checkpoint");
+    assert!(first.recovered.damage.is_empty(), "recovery does not scan below the checkpoint");
     let end = first.log.state().last.expect("there are entries").index;
     assert!(first.log.read_entries(RaftIndex(0)..end, u64::MAX).is_ok_and(|stored| stored.len() < 10));
     let met = first.log.damage();
@@ -425,16 +424,16 @@ fn the_scrub_reads_what_rests_to_its_end() {
     let [name] = &kit.files(".log")[..] else { panic!("one segment") };
     kit.disk.rot_bit(&path(name), 900, 5).expect("there");
     let busy = kit.log.scrub(None, 1 << 20, false).expect("the disk works");
-    assert_eq!((busy.bytes, busy.rewritten), (0, 0), "what is appended to is left alone");
+    assert_eq!((busy.bytes, busy.rewritten), (0, 0), "the tail of an active log is skipped");
     let at_rest = kit.log.scrub(None, 1 << 20, true).expect("the disk works");
     assert_eq!(at_rest.rewritten, 1, "{at_rest:?}");
     let again = kit.log.scrub(None, 1 << 20, true).expect("the disk works");
-    assert_eq!((again.rewritten, again.bytes), (0, kit.log.size_bytes()), "all of it is whole");
+    assert_eq!((again.rewritten, again.bytes), (0, kit.log.size_bytes()), "the entire log is intact");
 }
 
 #[test]
 fn a_log_without_its_first_file_serves_the_rest_and_gets_it_back() {
-    // With and without a checkpoint, after a clean stop and after a crash.
+    // Cover logs with and without a checkpoint, after a clean shutdown and after a crash.
     for (seed, clean) in [(1, false), (1, true), (3, false), (3, true)] {
         let what = format!("seed {seed}, clean: {clean}");
         let (kit, peer) = (replica(seed, SEGMENT_BYTES), replica(seed, 4000));

@@ -1,4 +1,4 @@
-//! The scrub: checks a log's bytes on the device, a little at a time, to find damage that no reader meets.
+//! The scrub: incrementally verifies a log's bytes on disk, to find corruption in data that is not being read.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -9,34 +9,32 @@ use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 use crate::log::segment::entry_reader::EntryReader;
 
-/// How far the scrub stays behind appends: the kernel has to write new pages before it can read them from the device.
+/// How far the scrub stays behind the tail of an active log, because the kernel must write dirty pages back before it can read them directly from the device.
 const BEHIND_APPENDS: u64 = 1 << 20;
 
-/// Where a scrub goes on.
+/// The position at which a scrub resumes.
 #[derive(Clone, Debug)]
 pub struct ScrubPosition {
     segment: Arc<Segment>,
     at: Point,
 }
 
-/// What one step of a scrub did.
+/// The outcome of one scrub step.
 #[derive(Debug, Default)]
 pub struct ScrubResult {
-    /// Where to go on; `None` at the log's end.
+    /// The position at which to resume, or `None` at the end of the log.
     pub next: Option<ScrubPosition>,
-    /// Bytes that were read.
+    /// The number of bytes read.
     pub bytes: u64,
-    /// Entries that were damaged on the device but whole in the page cache, and were written again.
+    /// The number of entries that were corrupt on disk but intact in the page cache, and were rewritten from the cache.
     pub rewritten: u64,
 }
 
 impl Log {
-    /// Reads and checks about `max_bytes` bytes from a place on, or from the log's beginning. Damage is recorded and
-    /// reported as when a reader meets it. A log that `rests`, to which nothing is appended, is read to its end.
-    /// Blocks.
+    /// Reads and verifies about `max_bytes` bytes, starting at `from` or at the start of the log. Corruption is recorded and reported as if a reader had found it. If `rests` is set, the partition is hibernating and receives no appends, so its log is scrubbed up to the end. Blocks.
     ///
     /// # Errors
-    /// [`LogError::Closed`]; errors of the disk.
+    /// [`LogError::Closed`] if the log is closed, or a disk error.
     pub fn scrub(&self, from: Option<ScrubPosition>, max_bytes: u64, rests: bool) -> Result<ScrubResult, LogError> {
         let mut done = ScrubResult::default();
         let Some(ScrubPosition { segment, mut at }) = self.scrub_from(from) else { return Ok(done) };
@@ -46,6 +44,7 @@ impl Log {
         {
             damage_handler.remains();
         }
+
         let (end, upto) = {
             let state = segment.lock();
             let left_out = if rests { 0 } else { BEHIND_APPENDS };
@@ -76,6 +75,7 @@ impl Log {
                 None => self.record_damage(&segment, at, fault)?.to,
             };
         }
+
         let is_over = at.pos >= end.pos;
         if is_over && at.index < end.index && !segment.lock().all_bad().iter().any(|bad| bad.from == at) {
             self.note_missing(&segment, at, end);
@@ -91,7 +91,7 @@ impl Log {
         }
     }
 
-    /// The start of the segment behind one, or of the first: the cleaned ones, then Raft's.
+    /// Returns the start of the segment after `segment`, or of the first segment if `segment` is `None`. Cleaned segments come before the Raft log segments.
     fn scrub_behind(&self, segment: Option<&Segment>) -> Option<ScrubPosition> {
         let place = |it: &Segment| (it.cleaned.is_none(), it.name.first_index, it.name.first_offset);
         let shared = self.shared();
@@ -100,7 +100,7 @@ impl Log {
         Some(ScrubPosition { segment: Arc::clone(next), at: Point::start_of(next.name) })
     }
 
-    /// Writes an entry again that is whole in the page cache, though not on the device. Returns the point behind it.
+    /// Rewrites an entry that is corrupt on disk from its copy in the page cache. Returns the position after the entry, or `None` if the cached copy is also corrupt.
     fn rewrite(&self, segment: &Arc<Segment>, at: Point) -> Result<Option<Point>, LogError> {
         let next = {
             let writer = self.writer();

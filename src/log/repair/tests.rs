@@ -1,4 +1,4 @@
-//! Damage of every kind is found and repaired, and the rest of the log is read back.
+//! Tests that offline repair finds and fixes every kind of corruption, and that the rest of the log stays readable.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::log::*;
 
 const SEGMENT_BYTES: u64 = 2500;
 
-/// A log of some segments with two checkpoints, all of it durable and marked. Also returns its entries.
+/// Creates a fully flushed log with several segments and two checkpoints. Also returns its entries.
 fn stored(seed: u64) -> (Kit, Vec<StoredEntry>) {
     let kit = Kit::new(SEGMENT_BYTES);
     kit.append_raft(1, RaftEntryKind::Membership, b"one voter");
@@ -57,7 +57,7 @@ fn is_in(holes: &[Hole], id: LogId) -> bool {
     holes.iter().any(|hole| hole.damage.indexes.contains(&id.index))
 }
 
-/// Opens a repaired log, and checks that it has all entries but the lost ones.
+/// Opens a repaired log and asserts that it has all entries except the lost ones.
 fn check(disk: &MemDisk, entries: &[StoredEntry], holes: &[Hole], clean: bool) {
     let kit = Kit::open(disk.crash_process(), SEGMENT_BYTES, clean);
     let ids: Vec<LogId> = entries.iter().map(|entry| entry.id).collect();
@@ -65,7 +65,7 @@ fn check(disk: &MemDisk, entries: &[StoredEntry], holes: &[Hole], clean: bool) {
     assert!(kit.recovered.cut.is_none(), "{:?}", kit.recovered);
     let state = kit.log.state();
     let last = entries.last().expect("there are entries");
-    assert_eq!(state.last.map(|id| id.index), Some(last.id.index), "indexes stay");
+    assert_eq!(state.last.map(|id| id.index), Some(last.id.index), "indexes are preserved");
     let found = kit.log.read_entries(RaftIndex(0)..last.id.index.next(), u64::MAX).expect("all can be read");
     for (found, entry) in found.iter().zip(entries) {
         let is_lost = matches!(found.body, Body::Raft { kind: RaftEntryKind::Lost, .. });
@@ -73,13 +73,13 @@ fn check(disk: &MemDisk, entries: &[StoredEntry], holes: &[Hole], clean: bool) {
         assert!(is_lost || found == entry, "{}", entry.id);
     }
     served(&kit, entries, holes);
-    // The next record does not take a lost one's place.
+    // A new entry must not reuse the index of a lost entry.
     assert_eq!(kit.append(9, batch(1, 1, 10)), LogId { term: Term(9), index: last.id.index.next() });
     let again = kit.disk.crash_process();
-    assert!(look(&again).holes.is_empty(), "a repaired log is whole");
+    assert!(look(&again).holes.is_empty(), "a repaired log has no holes");
 }
 
-/// Reads from each offset on, as a consumer would.
+/// Fetches from every offset, as a consumer would, and checks the returned batches.
 fn served(kit: &Kit, entries: &[StoredEntry], holes: &[Hole]) {
     let batches = |entry: &&StoredEntry| matches!(entry.body, Body::Records(_)) && !is_in(holes, entry.id);
     let kept: Vec<(&StoredEntry, &bytes::Bytes)> =
@@ -106,11 +106,11 @@ fn bytes_of(entry: &StoredEntry) -> &bytes::Bytes {
     }
 }
 
-/// Examines and repairs a log. Checks that examining changes nothing, and that the repair keeps what it overwrites.
+/// Examines and repairs a log. Asserts that examining changes nothing, and that the repair backs up the bytes that it overwrites.
 fn repair(disk: &MemDisk) -> Vec<Hole> {
     let (before, ops) = (files(disk), disk.ops());
     let examined = look(disk);
-    assert_eq!(disk.ops(), ops, "to look changes nothing");
+    assert_eq!(disk.ops(), ops, "examining a log does not modify it");
     let kept = examined.apply(disk).expect("the disk works");
     let after = files(disk);
     for (hole, kept) in examined.holes.iter().zip(kept) {
@@ -147,7 +147,7 @@ fn a_flipped_bit_costs_the_entry_that_it_is_in() {
         whole += u64::from(holes[0].damage.indexes.end.0 - holes[0].damage.indexes.start.0 == 1);
         check(&disk, &entries, &holes, seed % 2 == 0);
     }
-    assert!(whole >= 240, "only {whole} of 250 cost no more than one entry");
+    assert!(whole >= 240, "only {whole} of 250 repairs lost a single entry");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Checks a segment's bytes before they are served, each time that they come from the device (`corrupt-served`).
+//! Verifies segment data before it is served, every time the data is loaded from disk (`corrupt-served`).
 
 use std::io;
 
@@ -11,7 +11,7 @@ use crate::log::entry::{Fault, Point};
 use crate::log::error::Damage;
 
 impl ReadWatcher for Segment {
-    /// After the read, a fetch could not tell that the bytes had left memory since their check.
+    /// Marks chunks that were evicted from the page cache as unverified. This must happen before the read, which loads them again and would hide the eviction from a later fetch.
     fn will_read(&self, from: u64, to: u64) {
         for chunk in chunks(from, to) {
             if self.trusted_until(from.max(chunk * CHUNK_BYTES), to.min((chunk + 1) * CHUNK_BYTES)).is_err() {
@@ -22,18 +22,19 @@ impl ReadWatcher for Segment {
 }
 
 impl Segment {
-    /// Walks over the headers before `end`.
+    /// Returns a reader for the entry headers before position `end`.
     pub(in crate::log) fn headers(&self, end: u64) -> EntryReader<'_> {
         EntryReader::headers(self.file.as_ref(), end).watched(self)
     }
 
-    /// Walks over the whole entries before `end`.
+    /// Returns a reader for the complete entries before position `end`.
     pub(in crate::log) fn entries(&self, end: u64) -> EntryReader<'_> {
         EntryReader::entries(self.file.as_ref(), end).watched(self)
     }
 
-    /// Reads `from..to` from the device and checks each entry in it, so that it can be served. Returns new damage.
-    /// Blocks. The index must be loaded. `term_at` asks the log's epoch table.
+    /// Reads `from..to` from disk and verifies each entry in it, so that the range can be served. Returns newly found corrupt ranges. Blocks.
+    ///
+    /// The segment index must be loaded. `term_at` looks up the expected term in the log's epoch table.
     pub(in crate::log) fn check(
         &self,
         from: u64,
@@ -49,6 +50,7 @@ impl Segment {
             };
             (at, state.end, state.mended)
         };
+
         let mut found = Vec::new();
         let mut walker = self.entries(end.pos);
         while at.pos < end.pos.min(last_byte) {
@@ -81,17 +83,19 @@ impl Segment {
                 }
             };
         }
+
         let mut state = self.lock();
         if state.mended != mended {
             return Ok(found);
         }
-        // The last entry was checked to its end, which may lie behind the range.
+        // The last entry was verified to its end, which may be past the requested range.
         (range.start..range.end.max(at.pos / CHUNK_BYTES)).for_each(|chunk| state.checked.set(chunk, true));
         Ok(found)
     }
 
-    /// Where damage at a point ends: after this entry, if its header still fits and the next entry follows, otherwise
-    /// at the first point from which whole entries lead to `known`. No entry there has a term below `floor`. Blocks.
+    /// Finds the end of the corrupt range that starts at `at`. Blocks.
+    ///
+    /// If the entry's header is still valid and another entry follows it, the range covers only this entry. Otherwise it ends at the first position from which intact entries with a term of at least `floor` lead to `known`.
     pub(in crate::log) fn damage_end(&self, at: Point, fault: Fault, known: Point, floor: Term) -> io::Result<Point> {
         if known.pos <= at.pos || known.index <= at.index {
             return Ok(known);
@@ -107,7 +111,7 @@ impl Segment {
         resync(self.file.as_ref(), at, known, floor)
     }
 
-    /// Returns up to where `from..to` is checked and in memory, so that it can be served at once.
+    /// Returns the position up to which `from..to` is verified and in the page cache, and can therefore be served without blocking.
     pub(in crate::log) fn trusted_until(&self, from: u64, to: u64) -> io::Result<u64> {
         let mut until = from;
         for chunk in chunks(from, to) {
@@ -116,7 +120,7 @@ impl Segment {
                 return Ok(until);
             }
             if !self.file.resident(first, last - first)? {
-                // It will come from the device again, and must be checked again.
+                // The chunk was evicted, so it must be verified again when it is reloaded from disk.
                 self.lock().checked.set(chunk, false);
                 return Ok(until);
             }
@@ -126,7 +130,7 @@ impl Segment {
     }
 }
 
-/// A leader epoch as a term. A negative one becomes a term that no entry has.
+/// Converts a leader epoch to a term. A negative epoch maps to a term that no entry has.
 fn epoch(epoch: i32) -> u64 {
     u64::try_from(epoch).unwrap_or(u64::MAX)
 }

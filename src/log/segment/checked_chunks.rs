@@ -1,5 +1,4 @@
-//! Which 1 MiB chunks of a segment may be served without a check: those that this process has written, or read and
-//! checked, and that have stayed in memory since.
+//! Tracks which 1 MiB chunks of a segment can be served without verification. A chunk qualifies if this process wrote or verified it and it has stayed in the page cache since.
 
 pub(in crate::log) const CHUNK_BYTES: u64 = 1 << 20;
 
@@ -24,7 +23,7 @@ impl CheckedChunks {
         self.0.get(word).is_some_and(|word| word & bit != 0)
     }
 
-    /// Notes that bytes were appended. A chunk that was empty before counts as checked; any other stays as it was.
+    /// Records an append of `from..to`. Chunks that were empty before are marked as verified, and other chunks keep their status.
     pub(in crate::log) fn appended(&mut self, from: u64, to: u64) {
         for chunk in from.div_ceil(CHUNK_BYTES)..to.div_ceil(CHUNK_BYTES) {
             self.set(chunk, true);
@@ -32,11 +31,11 @@ impl CheckedChunks {
     }
 
     fn place(chunk: u64) -> (usize, u64) {
-        (usize::try_from(chunk / 64).expect("a file has fewer chunks than memory has words"), 1 << (chunk % 64))
+        (usize::try_from(chunk / 64).expect("the bitmap index fits in usize"), 1 << (chunk % 64))
     }
 }
 
-/// The chunks that hold the bytes `from..to`.
+/// Returns the numbers of the chunks that contain the bytes `from..to`.
 pub(in crate::log) fn chunks(from: u64, to: u64) -> std::ops::Range<u64> {
     from / CHUNK_BYTES..to.div_ceil(CHUNK_BYTES)
 }

@@ -1,4 +1,4 @@
-//! Reads a segment file entry by entry through one buffer: headers only, or whole entries.
+//! Buffered, entry-by-entry reading of a segment file.
 
 use std::io;
 
@@ -6,29 +6,29 @@ use crate::log::disk::DiskFile;
 use crate::log::entry::{Fault, Point, is_intact, may_be_newer, size_of};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
-/// Bytes to read ahead for headers.
+/// The read-ahead size when reading only headers.
 const HEADER_WINDOW: usize = 16 << 10;
-/// Bytes to read ahead for whole entries.
+/// The read-ahead size when reading complete entries.
 const SCAN_WINDOW: usize = 1 << 20;
-/// Bytes to read ahead for the scrub and the cleaner, for which no client waits.
+/// The read-ahead size for the scrub and the log cleaner, which run in the background.
 const DEVICE_WINDOW: usize = 256 << 10;
 
-/// Is told before bytes are read through the page cache.
+/// An observer that is notified before bytes are read through the page cache.
 pub(in crate::log) trait ReadWatcher {
     fn will_read(&self, from: u64, to: u64);
 }
 
-/// See the module's documentation.
+/// A buffered reader for the headers or complete entries of a segment file.
 pub(in crate::log) struct EntryReader<'a> {
     file: &'a dyn DiskFile,
-    /// Bytes from here on are not read.
+    /// The file position at which reading stops.
     end: u64,
     window: usize,
     buf: Vec<u8>,
     buf_pos: u64,
-    /// Whether the last entry was so large that reading ahead of the next header is wasted.
+    /// Whether the last entry was larger than the read-ahead window. If so, read-ahead is skipped because it would be wasted.
     far: bool,
-    /// Whether to read from the device, not from the page cache.
+    /// Whether to bypass the page cache and read from the device.
     of_device: bool,
     watcher: Option<&'a dyn ReadWatcher>,
 }
@@ -51,12 +51,12 @@ impl<'a> EntryReader<'a> {
         Self { window: SCAN_WINDOW, ..Self::headers(file, end) }
     }
 
-    /// Walks over whole entries, and reads little ahead: the caller stops soon.
+    /// Creates a reader for complete entries with a small read-ahead, for callers that read only a little at a time.
     pub(in crate::log) fn in_steps(file: &'a dyn DiskFile, end: u64) -> Self {
         Self { window: DEVICE_WINDOW, ..Self::headers(file, end) }
     }
 
-    /// Walks over whole entries as the device holds them.
+    /// Creates a reader for complete entries that bypasses the page cache.
     pub(in crate::log) fn of_device(file: &'a dyn DiskFile, end: u64) -> Self {
         Self { window: DEVICE_WINDOW, of_device: true, ..Self::headers(file, end) }
     }
@@ -65,7 +65,7 @@ impl<'a> EntryReader<'a> {
         Self { watcher: Some(by), ..self }
     }
 
-    /// The header at `point` and the point behind its entry.
+    /// Reads the header at `point`. Returns the header and the boundary after its entry.
     pub(in crate::log) fn header(&mut self, point: Point) -> io::Result<Result<(BatchHeader, Point), Fault>> {
         let bytes = self.bytes(point.pos, HEADER_BYTES)?;
         let Ok(header) = BatchHeader::parse(bytes) else { return Ok(Err(Fault::Header)) };
@@ -74,8 +74,7 @@ impl<'a> EntryReader<'a> {
         Ok(next.map(|next| (header, next)))
     }
 
-    /// As [`EntryReader::header`], but also checks the CRC of the whole entry. A whole entry of an unknown kind is
-    /// [`Fault::Newer`].
+    /// Like [`EntryReader::header`], but also verifies the CRC of the complete entry. An intact entry of an unknown kind is reported as [`Fault::Newer`].
     pub(in crate::log) fn entry(&mut self, point: Point) -> io::Result<Result<(BatchHeader, Point), Fault>> {
         let (header, next) = match self.header(point)? {
             Ok(found) => found,
@@ -86,7 +85,7 @@ impl<'a> EntryReader<'a> {
         Ok(if intact { Ok((header, next)) } else { Err(Fault::Crc) })
     }
 
-    /// The fault for an entry that a newer version wrote here, if one did.
+    /// Returns [`Fault::Newer`] if the entry at `point` is intact and was written by a newer version.
     fn newer(&mut self, point: Point) -> io::Result<Option<Fault>> {
         let header = BatchHeader::parse(self.bytes(point.pos, HEADER_BYTES)?).ok();
         let fits = |it: &BatchHeader| it.base_offset == point.offset.0 && size_of(it) <= self.end - point.pos;
@@ -95,14 +94,14 @@ impl<'a> EntryReader<'a> {
         Ok(intact.then_some(Fault::Newer(header.attributes)))
     }
 
-    /// Up to `len` bytes at `pos`, fewer where the file or the part to be read ends.
+    /// Returns up to `len` bytes at `pos`. The result is shorter if the file or the readable range ends first.
     pub(in crate::log) fn bytes(&mut self, pos: u64, len: usize) -> io::Result<&[u8]> {
         let left = usize::try_from(self.end.saturating_sub(pos)).unwrap_or(usize::MAX);
         let len = len.min(left);
         let skip = pos.checked_sub(self.buf_pos).and_then(|skip| usize::try_from(skip).ok());
         let have = skip.is_some_and(|skip| skip.saturating_add(len) <= self.buf.len());
         let skip = if have {
-            skip.expect("it was just looked at")
+            skip.expect("`have` implies that `skip` is set")
         } else {
             let ahead = if self.far { len } else { len.max(self.window.min(left)) };
             self.buf.resize(ahead, 0);

@@ -1,7 +1,6 @@
-//! Finds where reading can go on behind damage, if the headers there do not say.
+//! Finds where reading can resume after a corrupt range whose headers cannot be trusted.
 //!
-//! An entry does not hold its Raft index: that is counted from a known point. Behind damage, this is the next point
-//! that the journal or a file's name gives, and entries are counted back from there.
+//! Entries do not store their Raft index, so it has to be counted from a known position. After a corrupt range, the next known position comes from the journal or from a segment file name, and entries are counted backward from there.
 
 use std::io;
 
@@ -11,13 +10,12 @@ use crate::log::entry::{MIN_ENTRY_BYTES, Point, term_of};
 use crate::log::segment::entry_reader::EntryReader;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
-/// The first point behind `from` from which whole entries lead exactly to the known point `to`, or `to` if there is
-/// none. There are no more of these entries than stood there, and none has a term below `floor`.
+/// Returns the first boundary after `from` from which intact entries lead exactly to the known boundary `to`, or `to` itself if there is none. Those entries must not outnumber the original entries, and must have a term of at least `floor`.
 pub(in crate::log) fn resync(file: &dyn DiskFile, from: Point, to: Point, floor: Term) -> io::Result<Point> {
     let count = to.index.0 - from.index.0;
     let mut walker = EntryReader::entries(file, to.pos);
     let mut chain = EntryReader::entries(file, to.pos);
-    // Behind a single entry there is none to be found before `to`.
+    // If the range held only one entry, no other entry can start before `to`.
     let mut pos = if count > 1 { from.pos + MIN_ENTRY_BYTES } else { to.pos };
     while pos + MIN_ENTRY_BYTES <= to.pos {
         let header = BatchHeader::parse(walker.bytes(pos, HEADER_BYTES)?).ok();
@@ -29,7 +27,7 @@ pub(in crate::log) fn resync(file: &dyn DiskFile, from: Point, to: Point, floor:
                     return Ok(Point { index: RaftIndex(to.index.0 - entries), ..at });
                 }
                 Ok(_) => {}
-                // No entry before the place where this chain stopped leads further.
+                // No chain that starts before the stop position can get past it, so skip ahead.
                 Err(stopped) => pos = pos.max(stopped.saturating_sub(1)),
             }
         }
@@ -38,7 +36,7 @@ pub(in crate::log) fn resync(file: &dyn DiskFile, from: Point, to: Point, floor:
     Ok(to)
 }
 
-/// How many whole entries lead from one point to another, or where they stop.
+/// Follows intact entries from `at`. Returns their count if they lead exactly to `to`, and otherwise the position at which the chain stops.
 fn leads_to(walker: &mut EntryReader<'_>, at: Point, to: Point, floor: Term) -> io::Result<Result<u64, u64>> {
     let (mut at, mut term) = (at, floor);
     while at.pos < to.pos {

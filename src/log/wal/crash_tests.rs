@@ -1,6 +1,6 @@
-//! One run of three logs through the WAL, ended at each of its operations, and compared with the model after a restart.
+//! Runs a fixed workload on three logs and the WAL, injects a fault at each disk operation in turn, and compares the recovered logs with a model.
 //!
-//! `OTTLA_WAL_SEEDS` sets how often each is tried, with other sectors and names that survive.
+//! `OTTLA_WAL_SEEDS` sets how many times each crash point is tried. Different sectors and directory entries survive with each seed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,15 +14,15 @@ use crate::log::disk::mem_disk::MemDisk;
 const LARGE_BYTES: usize = 33 << 10;
 
 const RUN: [&[Step]; 6] = [
-    // New files are synced themselves, and so is a small append behind a large one. The first file fills up.
+    // New segment files are synced directly, as is a small append that follows a large one. The first WAL file fills up.
     &[Write(ALL), Write(ALL), Write(&[1]), Append(0, LARGE_BYTES), Write(&[0, 1]), Write(ALL), Mark],
-    // The second file, and a roll of a segment that only the WAL has synced.
+    // Write to the second WAL file, and roll a segment whose latest entries are durable only in the WAL.
     &[Write(&[2]), Recycle, Write(&[0, 2]), Roll(0), Write(&[0]), Write(&[0, 2])],
-    // A truncation of durable entries and of a flush that is under way. The first file is used again.
+    // Truncate durable entries while a flush is in progress. The first WAL file is reused.
     &[Append(2, 600), BeginFlush, Truncate(2, 2), EndFlush, Append(2, 3000), Write(&[2]), Write(ALL)],
-    // A frame of two blocks. Then neither file has room.
+    // Write a two-block frame, then continue until both WAL files are full.
     &[Append(0, 5000), Write(&[1]), Write(&[1]), Write(&[0, 1]), Recycle],
-    // A segment goes whose records are in the WAL. A new log covers the places of the old one's records.
+    // Remove a segment that has records in the WAL. Then re-create a log so that it overwrites the positions of its old records.
     &[Truncate(2, 3), Write(&[1, 2]), Remake(1), Append(1, 3000), Write(&[1]), Write(&[1, 2])],
     &[Drain, Write(&[0, 1])],
 ];
@@ -34,7 +34,7 @@ enum Fault {
     FailedSync,
 }
 
-/// Returns a flag that says, once a sync has failed, whether that was a directory's.
+/// Returns a flag that, after a sync has failed, indicates whether it was a directory sync.
 fn watch_syncs(disk: &MemDisk) -> Arc<AtomicBool> {
     let is_of_directory = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&is_of_directory);
@@ -48,7 +48,7 @@ fn watch_syncs(disk: &MemDisk) -> Arc<AtomicBool> {
 }
 
 impl Fault {
-    /// Plans the fault for so many operations, or syncs, from now.
+    /// Schedules the fault to occur after `after` more disk operations, or syncs in the case of `FailedSync`.
     fn arm(self, disk: &MemDisk, after: u64) {
         match self {
             Self::PowerCut => disk.cut_power_at(disk.ops() + after),
@@ -57,7 +57,7 @@ impl Fault {
         }
     }
 
-    /// Has the fault strike `work`, restarts and checks. Returns `false` if the work had ended before the fault.
+    /// Injects the fault into `work`, then restarts and verifies the logs. Returns `false` if `work` finished before the fault occurred.
     fn check(
         self,
         disk: &MemDisk,
@@ -71,12 +71,13 @@ impl Fault {
         if !disk.is_cut() && disk.counters().failed_syncs == 0 {
             return work.map(|()| false);
         }
+
         let next = match self {
             Self::PowerCut => disk.after_power_cut(),
-            // No later sync makes that directory's names durable, so no power cut follows.
+            // No later sync makes that directory's entries durable, so do not follow up with a power failure.
             Self::FailedSync if is_of_directory.is_some_and(|it| it.load(Ordering::Relaxed)) => disk.crash_process(),
             Self::Kill | Self::FailedSync => {
-                // The page cache hides what this start fails to make durable.
+                // Follow up with a power failure, because the page cache would hide anything that this recovery fails to make durable.
                 let mut process = Process::recover(&disk.crash_process(), model)?;
                 process.run(&[Write(&[1])], model)?;
                 process.lose_unsynced()
@@ -85,14 +86,14 @@ impl Fault {
         Process::recover(&next, model).map(|_| true)
     }
 
-    /// Calls `attempt` with 0, 1, 2 and so on, and a seed, as long as the fault strikes.
+    /// Calls `attempt` with crash points 0, 1, 2 and so on, each with a seed, until the fault no longer occurs.
     fn sweep(self, attempt: impl Fn(u64, u64) -> Outcome<bool>) -> Outcome {
         for seed in 0..std::env::var("OTTLA_WAL_SEEDS").map_or(Ok(1_u64), |seeds| seeds.parse())? {
             let mut at = 0;
             while attempt(at, (seed << 32) + at).map_err(|error| format!("{self:?} at {at}, seed {seed}: {error}"))? {
                 at += 1;
             }
-            assert!(at > 10, "{self:?} did not strike at {at}");
+            assert!(at > 10, "{self:?} did not occur at {at}");
         }
         Ok(())
     }

@@ -1,11 +1,11 @@
-//! The bytes of a WAL file: its header twice, then frames. Each begins on a block, so that no write touches what is durable.
+//! The format of a WAL file: two copies of the file header, followed by frames. Each starts on a block boundary, so that a write never touches durable data.
 //!
 //! | | Fields, big-endian |
 //! |---|---|
-//! | header | CRC, magic, epoch |
-//! | frame | CRC of the head, length of the head, head, the bytes of each record, zeros |
-//! | head | epoch, number, places of its records; epoch and places of the frame before |
-//! | place | partition, the point behind the bytes, their length and CRC |
+//! | file header | CRC, magic, epoch |
+//! | frame | CRC of the frame header, length of the frame header, frame header, the bytes of each record, zero padding |
+//! | frame header | epoch, sequence number, record locations; epoch and record locations of the previous frame |
+//! | record location | partition, log position after the record, record length, record CRC |
 
 use bytes::{BufMut, Bytes};
 
@@ -15,14 +15,14 @@ use crate::log::codec::{Malformed, Reader, put_count};
 use crate::protocol::batch::crc32c;
 
 pub(super) const BLOCK_BYTES: usize = 4096;
-/// Where a file's first frame begins.
+/// The position of the first frame in a file.
 pub(super) const HEADERS_BYTES: usize = 2 * BLOCK_BYTES;
 const MAGIC: [u8; 4] = *b"OTW1";
 const PLACE_BYTES: usize = 80;
-/// A frame's head without places, with its CRC and length.
+/// The size of a frame header without record locations, including its CRC and length.
 const HEAD_BYTES: usize = 40;
 
-/// Where the bytes of a record belong.
+/// The location of a WAL record's bytes in a partition's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) partition: PartitionId,
@@ -31,18 +31,18 @@ pub(super) struct Place {
     crc: u32,
 }
 
-/// What a frame says of itself, and of the one before it, which was durable by then.
+/// A frame header. It describes its own frame and the previous frame, which was durable before this one was written.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) epoch: u64,
-    /// Counts the frames of a run, from 1.
+    /// The frame's sequence number, starting at 1 in each run of the process.
     pub(super) number: u64,
     pub(super) places: Vec<Place>,
     pub(super) previous_epoch: u64,
     pub(super) previous_places: Vec<Place>,
 }
 
-/// A frame that was read back.
+/// A frame read from a WAL file.
 pub(super) struct Frame {
     pub(super) head: Head,
     /// The records whose bytes match their CRC.
@@ -54,7 +54,7 @@ impl Place {
         Self { partition, end, len: u32::try_from(bytes.len()).expect("a record is small"), crc: crc32c(&[bytes]) }
     }
 
-    /// The position of the first byte in its segment.
+    /// Returns the position of the record's first byte in its segment.
     pub(super) fn start(&self) -> u64 {
         self.end.place.position - u64::from(self.len)
     }
@@ -82,7 +82,7 @@ impl Place {
 }
 
 impl Head {
-    /// The head of the next frame, if that goes to the same file.
+    /// Returns the header of the next frame, assuming that it goes to the same file.
     pub(super) fn next(&self, places: Vec<Place>) -> Self {
         let (epoch, number) = (self.epoch, self.number + 1);
         Self { epoch, number, places, previous_epoch: epoch, previous_places: self.places.clone() }
@@ -92,13 +92,13 @@ impl Head {
         HEAD_BYTES + (self.places.len() + self.previous_places.len()) * PLACE_BYTES
     }
 
-    /// The size of the whole frame.
+    /// Returns the size of the complete frame, including padding.
     pub(super) fn frame_bytes(&self) -> usize {
         let records: usize = self.places.iter().map(|place| place.len as usize).sum();
         (self.bytes() + records).next_multiple_of(BLOCK_BYTES)
     }
 
-    /// The frame, with the bytes of each of its places.
+    /// Encodes the frame. `records` yields the bytes for each record location, in order.
     pub(super) fn encode<'a>(&self, records: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.frame_bytes());
         out.put_u32(0);
@@ -117,7 +117,7 @@ impl Head {
 }
 
 impl Frame {
-    /// Reads the frame that `bytes` begin with, if its head is whole and its epoch `counts`.
+    /// Decodes the frame at the start of `bytes`. Fails unless the header is intact and `counts` accepts its epoch.
     pub(super) fn decode(bytes: &Bytes, counts: impl Fn(u64) -> bool) -> Result<Self, Malformed> {
         let mut from = Reader::new(bytes.clone());
         let (crc, head) = (from.u32()?, from.bytes()?);
@@ -129,6 +129,7 @@ impl Frame {
         let (number, places) = (from.u64()?, Place::decode_all(&mut from)?);
         let head =
             Head { epoch, number, places, previous_epoch: from.u64()?, previous_places: Place::decode_all(&mut from)? };
+
         let (mut records, mut at) = (Vec::new(), head.bytes());
         for place in &head.places {
             let range = at..at + place.len as usize;
@@ -145,7 +146,7 @@ impl Frame {
     }
 }
 
-/// Both headers of a file.
+/// Encodes both copies of the file header.
 pub(super) fn encode_headers(epoch: u64) -> Vec<u8> {
     let epoch = epoch.to_be_bytes();
     let mut block = [&crc32c(&[&MAGIC, &epoch]).to_be_bytes()[..], &MAGIC, &epoch].concat();
@@ -153,8 +154,7 @@ pub(super) fn encode_headers(epoch: u64) -> Vec<u8> {
     block.repeat(2)
 }
 
-/// The epoch of a file. If a power cut has left two, either will do: the old frames were not needed any more, and no
-/// new one was written.
+/// Returns a file's epoch. If a power failure left the two headers with different epochs, either is valid: the old frames were no longer needed, and no new frame had been written.
 pub(super) fn decode_headers(file: &[u8]) -> Option<u64> {
     file.chunks(BLOCK_BYTES).take(2).find_map(|block| {
         let epoch = u64::from_be_bytes(*block.get(8..)?.first_chunk()?);

@@ -1,10 +1,10 @@
-//! The write-ahead log (WAL) of a data directory: one sync makes small writes to many logs durable (decision 18).
+//! The write-ahead log (WAL) of a data directory. It makes small writes to many logs durable with a single sync (decision 18).
 //!
 //! # Invariants
-//! - A record is written only if all before it in its log is durable, and so are its segment's file and name.
-//! - A file gets a new epoch only after the segments of all its records were synced (`wal-reused-early`).
-//! - All records of a partition are of its log's last opening. Nothing opens a log before [`replay`] has run.
-//! - After a failed write or sync nothing is written any more.
+//! - A record is written only if all earlier entries of its log are durable, along with its segment's file and directory entry.
+//! - A WAL file starts a new epoch only after the segments of all its records have been synced (`wal-reused-early`).
+//! - All of a partition's records were written since its log was last opened. No log is opened before [`replay`] has run.
+//! - After a failed write or sync, nothing more is written.
 
 #[cfg(test)]
 mod crash_tests;

@@ -1,4 +1,4 @@
-//! Writes the WAL's records back to their segments, after a run that did not stop cleanly.
+//! Replays the WAL's records into their segments after an unclean shutdown.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice};
@@ -20,29 +20,28 @@ use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::path;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
-/// What a replay has found.
+/// The outcome of a WAL replay.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
-    /// Bytes that were written back.
+    /// The number of bytes written back to segments.
     pub bytes: u64,
-    /// What of the WAL was durable and cannot be used, for the operator.
+    /// Messages for the operator about WAL data that was durable but could not be replayed.
     pub damage: Vec<String>,
 }
 
-/// What the WAL says of one segment.
+/// The WAL's records for one segment.
 #[derive(Default)]
 struct Found {
-    /// By their positions.
+    /// The records, keyed by their position in the segment.
     records: BTreeMap<u64, Bytes>,
-    /// Up to where it was durable, also by records that cannot be read.
+    /// The position up to which the segment was durable, including records that are now unreadable.
     durable: Option<FlushedPoint>,
 }
 
-/// Writes all records back, and syncs them. The WAL is not needed afterwards, and is left as it is. If it is damaged,
-/// the journal gets flushed marks, by which each log's recovery finds what it lacks. Blocks.
+/// Writes all WAL records back to their segments and syncs them. The WAL is left unchanged and is not needed afterward. If the WAL is corrupt, flushed marks are stored in the journal, so that each log's recovery can detect its missing entries. Blocks.
 ///
 /// # Errors
-/// Those of the disk, with the file's name. The replay can be repeated.
+/// If a disk operation fails. The error includes the file name, and the replay can be retried.
 pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Replayed> {
     let mut replayed = Replayed::default();
     let (mut frames, mut epochs) = (Vec::new(), Vec::new());
@@ -69,7 +68,7 @@ pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Re
     for (name, at, frame) in &frames {
         let head = &frame.head;
         if last_whole + 1 != head.number && epochs.contains(&head.previous_epoch) {
-            replayed.damage.push(format!("the frame before byte {at} of {name} is damaged"));
+            replayed.damage.push(format!("the frame before byte {at} of {name} is corrupt"));
             for place in &head.previous_places {
                 note(&mut segments, place);
             }
@@ -108,21 +107,21 @@ fn open(disk: &dyn Disk, path: &str) -> io::Result<Option<Arc<dyn DiskFile>>> {
 
 fn read(disk: &dyn Disk, name: &str) -> io::Result<Bytes> {
     let Some(file) = open(disk, name)? else { return Ok(Bytes::new()) };
-    // The page cache will do. A frame that only it has is true, too, and is synced in its segment.
+    // Reading through the page cache is safe. A frame that exists only in the cache is still valid, and replay syncs its records in their segments.
     let mut bytes = vec![0; usize::try_from(file.len()?.min(FILE_BYTES)).expect("a constant fits")];
     let read = file.read_at(0, &mut bytes)?;
     bytes.truncate(read);
     Ok(bytes.into())
 }
 
-/// Notes that a segment was durable up to the end of a record. Records come in the order of their frames.
+/// Records that a segment was durable up to the end of a record. Must be called in frame order.
 fn note<'a>(segments: &'a mut BTreeMap<(PartitionId, SegmentName), Found>, place: &Place) -> &'a mut Found {
     let found = segments.entry((place.partition, place.end.place.segment)).or_default();
     found.durable = Some(place.end);
     found
 }
 
-/// The file that a record belongs to. A planted bug takes the log's newest generation for that of the record.
+/// Returns the path of the segment file that a record belongs to. The planted bug `WalOverTruncation` picks a file of a later generation instead.
 fn segment_path(disk: &dyn Disk, partition: PartitionId, name: SegmentName, flaws: Flaws) -> String {
     let dir = directory(partition);
     if flaws.has(Flaw::WalOverTruncation) {
@@ -133,33 +132,35 @@ fn segment_path(disk: &dyn Disk, partition: PartitionId, name: SegmentName, flaw
     path(&dir, name, LOG)
 }
 
-/// Writes a segment's records, and returns whether they were that file's. A file that is gone was truncated or deleted.
+/// Writes a segment's records back and syncs the file. Returns `false` if the file contains different entries, or no longer exists because it was truncated or deleted.
 fn write_back(disk: &dyn Disk, path: &str, found: &Found, replayed: &mut Replayed) -> io::Result<bool> {
     let Some(file) = open(disk, path)? else { return Ok(false) };
     let records: Vec<(u64, &Bytes)> = found.records.iter().map(|(at, bytes)| (*at, bytes)).collect();
     let mut reader = EntryReader::headers(file.as_ref(), file.len()?);
     for (at, bytes) in &records {
         if has_other_entry(&mut reader, *at, bytes)? {
-            replayed.damage.push(format!("{path} has another entry at byte {at}, and is left as it is"));
+            replayed.damage.push(format!("{path} has a different entry at byte {at}, so it was left unchanged"));
             return Ok(false);
         }
     }
-    // Also bytes that seem to be there: after a failed sync, the page cache shows what the device lacks.
+
+    // Rewrite even the bytes that appear to be present. After a failed sync, the page cache can contain data that never reached the disk.
     for run in records.chunk_by(|(at, bytes), (next, _)| at + bytes.len() as u64 == *next) {
         let slices: Vec<_> = run.iter().map(|(_, bytes)| IoSlice::new(bytes)).collect();
         file.write_at(run[0].0, &slices)?;
         replayed.bytes += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
     }
+
     let end = found.durable.map_or(0, |durable| durable.place.position);
     if file.len()? < end {
-        // Its last record is damaged. Zeros in its place can be mended, while a log that ends too early is given up.
+        // The segment's last record is corrupt in the WAL. Pad the file with zeros, because a corrupt range can be repaired, whereas a log that ends too early is discarded.
         file.set_len(end)?;
     }
-    // A failed sync must not look like a full disk.
+    // Drop the error kind, so that a failed sync does not look like a full disk.
     file.sync().map(|()| true).map_err(io::Error::other)
 }
 
-/// Whether a whole entry stands at a record's place that is not its first: an operator has put another file there.
+/// Returns whether the segment has an intact entry at `at` that differs from the record's first entry. This means that an operator has replaced the file.
 fn has_other_entry(reader: &mut EntryReader<'_>, at: u64, record: &[u8]) -> io::Result<bool> {
     match (BatchHeader::parse(reader.bytes(at, HEADER_BYTES)?), BatchHeader::parse(record)) {
         (Ok(stands), Ok(first)) if stands.crc != first.crc => Ok(is_intact(reader.bytes(at, stands.size_bytes())?)),

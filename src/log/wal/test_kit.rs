@@ -1,4 +1,4 @@
-//! Three logs and a WAL on a disk in memory, and a model of what they were given and have acknowledged.
+//! A test fixture with three logs and a WAL on an in-memory disk, and a model of the appended and acknowledged entries.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -18,25 +18,25 @@ use crate::log::{FlushPlan, Log, LogConfig, OpenAfter, Recovered};
 
 pub(super) type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-/// The headers, and four frames of one block.
+/// A WAL file size that fits the headers and four one-block frames.
 pub(super) const TINY_FILE_BYTES: u64 = 24 << 10;
 pub(super) const ALL: &[usize] = &[0, 1, 2];
-/// A batch is stored as it was given from here on, behind its offset and its epoch.
+/// The length of the batch prefix that contains the offset and epoch. The bytes after it are stored unchanged.
 const STAMP_BYTES: usize = 16;
 
-/// What a broker does. Logs go by their numbers.
+/// An action of the simulated broker. Logs are identified by number.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Appends a small batch to each of these logs, and flushes all logs.
     Write(&'static [usize]),
-    /// Appends a record of so many bytes.
+    /// Appends a record of the given size to a log.
     Append(usize, usize),
     BeginFlush,
     EndFlush,
     Roll(usize),
-    /// Takes so many entries off the end.
+    /// Truncates the given number of entries from the end of a log.
     Truncate(usize, usize),
-    /// Removes a log and makes it again, with files of the same names.
+    /// Removes a log and re-creates it with the same file names.
     Remake(usize),
     /// Stores the flushed marks in the journal.
     Mark,
@@ -45,17 +45,17 @@ pub(super) enum Step {
     Erase,
 }
 
-/// What a log may hold after a crash: a prefix of `entries`, no shorter than `acked`.
+/// The expected contents of a log after a crash: a prefix of `entries` that is at least `acked` long.
 #[derive(Clone, Default)]
 pub(super) struct Expected {
     entries: Vec<(LogId, Bytes)>,
     pub(super) acked: usize,
-    /// Its removal has begun, and the next start completes it.
+    /// Whether the log's removal has started. If so, the next startup completes it.
     is_removed: bool,
 }
 
 impl Expected {
-    /// Compares a recovered log, all of which counts as durable from now on.
+    /// Verifies a recovered log against the expected entries. All recovered entries count as durable from then on.
     pub(super) fn check(&mut self, log: &Log) -> Outcome {
         let (id, held) = (log.id(), count(log.state().last));
         if !(self.acked..=self.entries.len()).contains(&held) {
@@ -68,7 +68,7 @@ impl Expected {
         for (stored, (entry, given)) in stored.iter().zip(&self.entries) {
             let is_same = matches!(&stored.body, Body::Records(it) if it[STAMP_BYTES..] == given[STAMP_BYTES..]);
             if stored.id != *entry || !is_same {
-                return Err(format!("{id} has another entry in place of {entry}").into());
+                return Err(format!("{id} has a different entry in place of {entry}").into());
             }
         }
         self.entries.truncate(held);
@@ -77,19 +77,19 @@ impl Expected {
     }
 }
 
-/// What outlives a process.
+/// The test state that persists across process restarts.
 #[derive(Clone, Default)]
 pub(super) struct Model {
     pub(super) logs: [Expected; 3],
     flaws: Flaws,
-    /// What a broker notes in its identity.
+    /// Whether the WAL is in use. A real broker records this in its data directory.
     uses_wal: bool,
     starts: u64,
     truncations: u64,
     batches: usize,
 }
 
-/// One life of a broker.
+/// One run of a simulated broker process.
 pub(super) struct Process {
     pub(super) disk: MemDisk,
     journal: Arc<Journal>,
@@ -98,11 +98,11 @@ pub(super) struct Process {
     pub(super) replayed: Replayed,
     pub(super) recovered: Vec<Recovered>,
     flushes: Vec<(usize, FlushPlan)>,
-    /// Frames that the WAL took, and frames that it had no room for.
+    /// The number of frames that the WAL accepted, and the number that it had no space for.
     pub(super) frames: (u32, u32),
 }
 
-/// How many entries a log has up to `last`.
+/// Returns the number of entries in a log whose last entry is `last`.
 pub(super) fn count(last: Option<LogId>) -> usize {
     last.map_or(0, |last| usize::try_from(last.index.0 + 1).expect("small"))
 }
@@ -119,20 +119,21 @@ pub(super) fn contents(disk: &MemDisk, path: &str) -> Outcome<Vec<u8>> {
 }
 
 impl Process {
-    /// The first process on a new disk.
+    /// Starts the first process on a new disk.
     pub(super) fn first(seed: u64, flaws: Flaws) -> Outcome<(Self, Model)> {
         let (disk, mut model) = (MemDisk::queued().seeded(seed), Model { flaws, ..Model::default() });
         Journal::create(Arc::new(disk.clone()))?;
         Ok((Self::start(&disk, &mut model)?, model))
     }
 
-    /// Starts in a broker's order: the replay, an empty WAL, the logs.
+    /// Starts a process in the same order as a broker: replays the WAL, opens it empty, then opens the logs.
     pub(super) fn start(disk: &MemDisk, model: &mut Model) -> Outcome<Self> {
         let journal = Journal::open(Arc::new(disk.clone()))?;
         let replayed = if model.uses_wal { replay(disk, &journal, model.flaws)? } else { Replayed::default() };
         (model.uses_wal, model.starts) = (false, model.starts + 1);
         let wal = Wal::open(Arc::new(disk.clone()), TINY_FILE_BYTES, model.starts << 32, model.flaws)?;
         model.uses_wal = true;
+
         let (logs, recovered, flushes) = (Vec::new(), Vec::new(), Vec::new());
         let mut this = Self { disk: disk.clone(), journal, wal, logs, replayed, recovered, flushes, frames: (0, 0) };
         for log in ALL {
@@ -143,7 +144,7 @@ impl Process {
         Ok(this)
     }
 
-    /// Starts, and checks that the logs are as the model says and that nothing counts as damaged.
+    /// Starts a process, and verifies that the logs match the model and that no corruption is reported.
     pub(super) fn recover(disk: &MemDisk, model: &mut Model) -> Outcome<Self> {
         let this = Self::start(disk, model)?;
         this.logs.iter().zip(&mut model.logs).try_for_each(|(log, expected)| expected.check(log))?;
@@ -176,7 +177,7 @@ impl Process {
         if self.journal.has_failed() { Err(io::Error::other("the journal has failed")) } else { Ok(()) }
     }
 
-    /// Takes the steps, up to the first error.
+    /// Runs the steps, stopping at the first error.
     pub(super) fn run(&mut self, steps: &[Step], model: &mut Model) -> Outcome {
         for step in steps {
             self.step(*step, model)?;
@@ -254,7 +255,7 @@ impl Process {
         Ok(())
     }
 
-    /// Cuts the power, and returns a disk with only what was synced.
+    /// Simulates a power failure and returns a disk that contains only the synced data.
     pub(super) fn lose_unsynced(&self) -> MemDisk {
         self.disk.set_merciless(true);
         let next = self.disk.after_power_cut();

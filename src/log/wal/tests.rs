@@ -1,4 +1,4 @@
-//! The WAL's format and size, damage in it, and a full disk.
+//! Tests of the WAL's format, size limit, corruption handling and full-disk behavior.
 
 use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::log::disk::{Disk, Open};
 use crate::log::name::directory;
 use crate::log::test_kit::{assert_golden, batch, checkpoint_at, stamped};
 
-/// Logs whose files are synced, so that their next flushes are small.
+/// Starts a process whose segment files are already synced, so that the next flushes can use the WAL.
 fn begun() -> Outcome<(Process, Model)> {
     let (mut process, mut model) = Process::first(0, Flaws::NONE)?;
     process.run(&[Write(ALL)], &mut model)?;
     Ok((process, model))
 }
 
-/// The length of a block without the zeros at its end.
+/// Returns the length of a block without its trailing zeros.
 fn used(block: &[u8]) -> usize {
     block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
@@ -35,7 +35,7 @@ fn fill(disk: &MemDisk) -> Outcome {
 #[test]
 fn the_format_is_the_golden_one() -> Outcome {
     let (mut process, mut model) = begun()?;
-    // So that no field of a place is zero.
+    // Make every field of a record location non-zero.
     process.run(&[Append(2, 1), Truncate(2, 1), Write(&[2])], &mut model)?;
     process.run(&[Append(1, 3), Append(2, 4), Write(&[]), Append(2, 5), Append(2, 6), Write(&[])], &mut model)?;
     assert_golden("wal", &contents(&process.disk, FILES[0])?);
@@ -105,7 +105,7 @@ fn a_wal_that_has_no_room_to_open_says_so() {
         let open = || Wal::open(Arc::new(disk.clone()), TINY_FILE_BYTES, 1, Flaws::NONE);
         assert_eq!(open().err().map(|error| error.kind()), Some(ErrorKind::StorageFull));
         disk.set_capacity(None);
-        open().expect("there is room now");
+        open().expect("there is space now");
     }
 }
 
@@ -125,15 +125,15 @@ fn no_frame_is_whole_with_any_bit_flipped() -> Outcome {
     Ok(())
 }
 
-/// Starts, and returns whether a log says that it lacks entries. All others must be whole.
+/// Restarts, and returns whether any log reports missing entries. All other logs must be intact.
 fn shows_loss(disk: &MemDisk, model: &mut Model) -> Outcome<bool> {
-    // A start that ends at once must leave what it has found for the next.
+    // Crash right after the first startup, to check that the losses it detected are persisted for the next one.
     let first = Process::start(disk, model)?;
     let process = Process::start(&first.lose_unsynced(), model)?;
     let mut shows = false;
     for ((log, recovered), expected) in process.logs.iter().zip(&process.recovered).zip(&mut model.logs) {
         if recovered.forgotten || (!recovered.damage.is_empty() && count(log.state().last) == expected.acked) {
-            assert!(!first.replayed.damage.is_empty(), "the operator is told why");
+            assert!(!first.replayed.damage.is_empty(), "the replay reports the corruption");
             shows = true;
         } else {
             expected.check(log)?;
@@ -145,14 +145,14 @@ fn shows_loss(disk: &MemDisk, model: &mut Model) -> Outcome<bool> {
 #[test]
 fn a_flipped_bit_before_the_last_frame_cuts_nothing_silently() -> Outcome {
     let (mut process, mut model) = begun()?;
-    // Log 2 ends in the middle of the first file, with an empty segment, and log 1 at that file's end.
+    // Log 2's last record is in the middle of the first WAL file, and is followed by an empty segment. Log 1's last record is at the end of that file.
     let steps = [Write(ALL), Write(&[2]), Roll(2), Write(&[0]), Write(&[0, 1]), Write(&[0]), Write(&[0])];
     process.run(&steps, &mut model)?;
     for (name, blocks) in [(FILES[0], 6), (FILES[1], 3)] {
         let file = contents(&process.lose_unsynced(), name)?;
         for (number, block) in file.chunks(BLOCK_BYTES).take(blocks).enumerate() {
             let (start, used) = (number * BLOCK_BYTES, used(block));
-            // A stride that meets each place and each record: every bit of those is under one CRC.
+            // This stride hits every record location and every record. One bit of each is enough, because a CRC covers all of its bits.
             for at in [0, 4, 8, 15, BLOCK_BYTES - 1].into_iter().chain((16..used).step_by(61)) {
                 let (disk, pos) = (process.lose_unsynced(), start + at);
                 disk.flip_bit(name, pos as u64, u32::try_from(at % 8)?)?;
@@ -211,7 +211,7 @@ fn a_deleted_segment_that_a_power_cut_brings_back_is_not_taken_for_a_loss() -> O
     log.roll()?;
     let checkpoint = checkpoint_at(log, 1, 2, true);
     disk.run_all();
-    // The power goes before the removal is durable.
+    // Simulate a power failure before the segment's removal is durable.
     disk.skip_syncs(move |disk, path| path == directory(partition(0)) && disk.open(&old, Open::ReadOnly).is_err());
     log.purge(checkpoint.id)?;
     assert_eq!(log.delete_before(Offset(2)).segments, 1);

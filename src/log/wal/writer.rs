@@ -1,4 +1,4 @@
-//! Writes frames, and recycles the file that is full.
+//! Writes WAL frames and recycles full WAL files.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,10 +16,10 @@ use crate::sync::{Mutex, order};
 
 /// The size of each of the WAL's two files.
 pub const FILE_BYTES: u64 = 32 << 20;
-/// On a small filesystem, a file takes at most one in so many bytes.
+/// Limits each WAL file to 1/`DISK_PART` of the filesystem, which matters on small filesystems.
 const DISK_PART: u64 = 128;
 
-/// The partitions that a file has records of, each with its segments that may be unsynced.
+/// The partitions that have records in a WAL file, each with its segments that may be unsynced.
 type Segments = BTreeMap<PartitionId, Vec<Arc<Segment>>>;
 
 /// The write-ahead log of a data directory.
@@ -28,32 +28,32 @@ pub struct Wal {
     disk: Arc<dyn Disk>,
     file_bytes: u64,
     flaws: Flaws,
-    /// Held while a file is recycled. Frames go to the other one meanwhile.
+    /// Held while a file is being recycled. Frames go to the other file in the meantime.
     recycling: Mutex<(), order::WalRecycling>,
     /// Held while a frame is written and synced.
     files: Mutex<Files, order::WalFiles>,
-    /// By the number of the file. Held for moments only.
+    /// The segments that have records in each WAL file, indexed by file number. The lock is held only briefly.
     segments: Mutex<[Segments; 2], order::WalSegments>,
     has_full_file: AtomicBool,
     has_ended: AtomicBool,
     is_paused: AtomicBool,
-    /// Whether a file may hold record bytes: set by a frame, cleared by [`Wal::erase`].
+    /// Whether either file may contain record data. Set when a frame is written, and cleared by [`Wal::erase`].
     has_bytes: AtomicBool,
 }
 
 #[derive(Debug)]
 struct Files {
     active: WalFile,
-    /// Empty or full; `None` while it is recycled.
+    /// The inactive file, which is either empty or full. `None` while it is being recycled.
     other: Option<WalFile>,
     last: Head,
 }
 
 impl Wal {
-    /// Opens the WAL empty: what it held must have been replayed. `epoch` is a random number. Blocks.
+    /// Opens the WAL and discards its contents, which must already have been replayed. `epoch` is a random number. Blocks.
     ///
     /// # Errors
-    /// Those of the disk. After `ErrorKind::StorageFull`, a broker can do without a WAL.
+    /// If a disk operation fails. After `ErrorKind::StorageFull`, the broker can run without a WAL.
     pub fn open(disk: Arc<dyn Disk>, file_bytes: u64, epoch: u64, flaws: Flaws) -> io::Result<Self> {
         let active = WalFile::open(disk.as_ref(), 0, epoch)?;
         let other = Some(WalFile::open(disk.as_ref(), 1, epoch.wrapping_add(1))?);
@@ -72,16 +72,15 @@ impl Wal {
         })
     }
 
-    /// While the WAL is paused, it accepts no frames.
+    /// Pauses or resumes the WAL. A paused WAL accepts no frames.
     pub fn set_paused(&self, is_paused: bool) {
         self.is_paused.store(is_paused, Ordering::Release);
     }
 
-    /// Makes flushes durable with one sync, in place of [`FlushPlan::run`]. Returns `false` if there is no room: the
-    /// caller then runs each of them. Blocks.
+    /// Makes several flushes durable with a single sync, instead of calling [`FlushPlan::run`] on each. Returns `false` if the WAL cannot accept the frame, in which case the caller must run each flush itself. Blocks.
     ///
     /// # Errors
-    /// If the write or the sync fails. This is final: the process must stop.
+    /// If the write or the sync fails. The error is fatal: the process must stop.
     ///
     /// # Panics
     /// If a flush is not [small](FlushPlan::is_small).
@@ -94,6 +93,7 @@ impl Wal {
         if is_closed || !self.make_room(&mut files, head.frame_bytes())? {
             return Ok(false);
         }
+
         head.epoch = files.active.epoch;
         {
             let segments = &mut self.segments.lock()[files.active.number];
@@ -104,6 +104,7 @@ impl Wal {
                 }
             }
         }
+
         let frame = head.encode(copies().map(|(_, bytes)| bytes.as_slice()));
         self.has_bytes.store(true, Ordering::Release);
         files.active.append(&frame).inspect_err(|_| self.has_ended.store(true, Ordering::Release))?;
@@ -117,7 +118,7 @@ impl Wal {
         Ok(fits(&mut files.active)? || (self.switch(files) && fits(&mut files.active)?))
     }
 
-    /// Goes on in the other file, if that one is empty and this one is not. Returns whether it did.
+    /// Switches to the other file if it is empty and the active file is not. Returns whether it switched.
     fn switch(&self, files: &mut Files) -> bool {
         let Some(other) = files.other.as_mut().filter(|other| other.is_empty() && !files.active.is_empty()) else {
             return false;
@@ -127,15 +128,15 @@ impl Wal {
         true
     }
 
-    /// Returns whether a file has become full since the last call. The caller then has it [recycled](Wal::recycle).
+    /// Returns whether a file has become full since the last call. If so, the caller should [recycle](Wal::recycle) it.
     pub fn take_full(&self) -> bool {
         self.has_full_file.swap(false, Ordering::AcqRel)
     }
 
-    /// Syncs the segments of the file that is full, if there is one, and empties it. Blocks.
+    /// Empties the full WAL file, if there is one, after syncing the segments that it has records for. Blocks.
     ///
     /// # Errors
-    /// As for [`Wal::write`].
+    /// If a write or sync fails. The error is fatal, as for [`Wal::write`].
     pub fn recycle(&self) -> io::Result<()> {
         let _alone = self.recycling.lock();
         self.recycle_other(false)
@@ -143,11 +144,12 @@ impl Wal {
 
     fn recycle_other(&self, erases: bool) -> io::Result<()> {
         let full = match &mut self.files.lock().other {
-            // A file is not put back if its segments could not be synced: the next start needs its frames.
+            // An earlier recycle failed to sync the file's segments and did not put the file back, because the next startup needs its frames.
             None => return Err(io::Error::other("an earlier sync for the write-ahead log has failed")),
             other => other.take_if(|other| !other.is_empty() || (erases && !other.is_erased())),
         };
         let Some(mut full) = full else { return Ok(()) };
+
         if !full.is_empty() {
             let segments: Vec<_> = self.segments.lock()[full.number].values().flatten().cloned().collect();
             if !self.flaws.has(Flaw::WalReusedEarly) {
@@ -156,8 +158,9 @@ impl Wal {
             full.begin_epoch(full.epoch.wrapping_add(2))?;
             self.segments.lock()[full.number].clear();
         }
+
         match if erases { full.erase() } else { Ok(()) } {
-            // A copy-on-write filesystem needs space for an overwrite. The next call tries again.
+            // A copy-on-write filesystem needs free space even for an overwrite. The next call retries.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => self.has_bytes.store(true, Ordering::Release),
             erased => erased?,
         }
@@ -165,10 +168,10 @@ impl Wal {
         Ok(())
     }
 
-    /// Syncs the segments of all records that were written before the call, and ends those records. Blocks.
+    /// Syncs the segments of all records written before this call, and invalidates those records. Blocks.
     ///
     /// # Errors
-    /// As for [`Wal::write`].
+    /// If a write or sync fails. The error is fatal, as for [`Wal::write`].
     pub fn drain(&self) -> io::Result<()> {
         let _alone = self.recycling.lock();
         self.recycle_other(false)?;
@@ -176,17 +179,17 @@ impl Wal {
         self.recycle_other(false)
     }
 
-    /// As [`Wal::drain`], and overwrites those records, which may have been deleted from their logs since. Blocks.
+    /// Like [`Wal::drain`], but also overwrites the records with zeros, because they may have been deleted from their logs since. Blocks.
     ///
     /// # Errors
-    /// As for [`Wal::write`].
+    /// If a write or sync fails. The error is fatal, as for [`Wal::write`].
     pub fn erase(&self) -> io::Result<()> {
         let _alone = self.recycling.lock();
         self.has_bytes.store(false, Ordering::Release);
         self.recycle_other(true)?;
         {
             let Files { active, other, .. } = &mut *self.files.lock();
-            // If `other` has frames, a write has switched files meanwhile, and the old frames are there already.
+            // If `other` has frames, a concurrent write has already switched files, so `other` is the file with the old frames.
             if let Some(other) = other.as_mut().filter(|other| other.is_empty() && !active.is_erased()) {
                 std::mem::swap(active, other);
             }
@@ -194,48 +197,47 @@ impl Wal {
         self.recycle_other(true)
     }
 
-    /// Whether no file holds record bytes.
+    /// Returns whether both WAL files are free of record data.
     #[must_use]
     pub fn is_erased(&self) -> bool {
         !self.has_bytes.load(Ordering::Acquire)
     }
 
-    /// Lets go of the segments of a deleted partition. Its records stay until the next drain: a replay skips files that
-    /// are gone, and the topic's id is never used again.
+    /// Releases the segments of a deleted partition. Its records stay in the WAL until the next drain. This is safe because replay skips missing files and topic ids are never reused.
     pub fn forget_deleted(&self, partition: PartitionId) {
         let removed = self.segments.lock().each_mut().map(|segments| segments.remove(&partition));
-        // Not under the lock: closing a removed file frees all its pages.
+        // Drop the segments outside the lock, because closing a deleted file frees all its pages.
         drop(removed);
     }
 
-    /// Drains the WAL for good: it has no room from now on. Blocks.
+    /// Drains and erases the WAL, which accepts no more frames afterward. Blocks.
     ///
     /// # Errors
-    /// As for [`Wal::write`].
+    /// If a write or sync fails. The error is fatal, as for [`Wal::write`].
     pub fn close(&self) -> io::Result<()> {
         self.has_ended.store(true, Ordering::Release);
         self.erase()
     }
 
-    /// Whether it has records of a partition. It must be drained then, before that log is opened again.
+    /// Returns whether the WAL has records for the partition. If so, it must be drained before that partition's log is reopened.
     #[must_use]
     pub fn has_records_of(&self, partition: PartitionId) -> bool {
         self.segments.lock().iter().any(|segments| segments.contains_key(&partition))
     }
 
-    /// Whether it has no records.
+    /// Returns whether the WAL has no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.segments.lock().iter().all(Segments::is_empty)
     }
 
-    /// Lets go of segments that were removed: a file keeps its space while it is open. Blocks.
+    /// Releases segments that were removed from their logs, because an open file keeps its disk space. Blocks.
     pub fn forget_removed(&self) {
         let mut removed = Vec::new();
         for segments in self.segments.lock().iter_mut().flat_map(Segments::values_mut) {
             removed.extend(segments.extract_if(.., |segment| segment.is_removed()));
         }
-        // Not under the lock: to close a removed file frees all its pages.
+        // Drop the segments outside the lock, because closing a deleted file frees all its pages.
         drop(removed);
     }
 }
@@ -249,7 +251,7 @@ fn sync(segment: &Segment) -> io::Result<()> {
         return Ok(());
     }
     match segment.file.sync() {
-        // Its partition was removed from this broker.
+        // The segment's partition was removed from this broker.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         outcome => outcome?,
     }
