@@ -1,13 +1,8 @@
-//! openraft's state machine over a [`SharedMachine`]. Committed entries fold into it, and the result is published
-//! before the proposers get their replies (`publish-before-reply`).
+//! Implements openraft's state machine on top of a [`SharedMachine`]. The applier applies committed entries and publishes the result before it replies to the proposers (`publish-before-reply`).
 //!
-//! The applier keeps the checkpoints, too. A *checkpoint* is the machine's state with its place in the log; a restart
-//! begins at the newest. One is captured exactly where the log rolled, and others when enough was applied or
-//! [`Applier::checkpoint`] asks. None is captured while the log since the last one is smaller than the state.
+//! The applier also captures checkpoints. A *checkpoint* is the state machine's state together with its position in the log, and a restart resumes from the newest one. A checkpoint is captured exactly at a segment roll, after enough bytes have been applied, or on a call to [`Applier::checkpoint`]. To amortize the cost, a checkpoint is skipped while the log written since the previous one is smaller than the state.
 //!
-//! openraft is shown a checkpoint as the snapshot. It purges up to there, and a follower that is sent it gets no
-//! earlier records. So an ordinary topic's snapshot is that of the last roll at or below log start, or within what
-//! is cleaned (`raft-cut-below-log-start`).
+//! Checkpoints also serve as openraft's snapshots. openraft purges the log up to the snapshot, and a follower that installs the snapshot receives no earlier records. The snapshot of a regular topic is therefore the checkpoint of the last segment roll at or below the log start offset, or within the compacted range (`raft-cut-below-log-start`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -36,69 +31,69 @@ use crate::log::{Checkpoint, Log, LogError, SegmentInfo};
 use crate::machine::transaction_state::TransactionMarks;
 use crate::machine::{Committed, Payload};
 
-/// Entries applied between two publications, so that a long re-apply shows progress and parked replies leave.
+/// The maximum number of entries applied before the state is published, so that a long replay shows progress and pending replies are sent.
 const ENTRIES_PER_PUBLICATION: usize = 256;
-/// A checkpoint is captured after this many applied bytes: bounds what a restart of this group reads back.
+/// A checkpoint is captured after this many bytes are applied, which bounds how much of the log a restart replays.
 const BYTES_PER_CHECKPOINT: u64 = 64 << 20;
-/// Bytes that are read at once of batches that are applied one after another.
+/// The read-ahead size for batches that are applied in sequence.
 const READ_AHEAD_BYTES: u64 = 1 << 20;
 
-/// What has been applied, as one value.
+/// A consistent view of a replica's applied state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppliedState {
     /// The last applied entry.
     pub last: LogId,
-    /// The offset after the last applied record: the high watermark of a group with one voter.
+    /// The offset after the last applied record. In a single-voter group, this is the high watermark.
     pub next_offset: Offset,
-    /// The first offset that clients may read, as the machine says.
+    /// The log start offset according to the state machine.
     pub log_start: Offset,
-    /// What transactions mean to readers.
+    /// The open and aborted transactions that determine what `read_committed` consumers see.
     pub transactions: TransactionMarks,
-    /// The term of the last applied blank: the term whose leader has seen everything before it.
+    /// The term of the last applied blank entry. The leader of that term has applied all entries of earlier terms.
     pub blank_term: Option<Term>,
 }
 
-/// Is told what was applied, before the replies that depend on it leave. No lock is held, so an observer may take any.
+/// Receives the applied state before the replies that depend on it are sent. Observers are called with no lock held, so they may take any lock.
 pub trait Observer: Send + Sync + 'static {
-    /// The group's voters are these from now on: two sets while they change.
+    /// Called when the group's voters change. There are two sets during joint consensus.
     fn voters(&self, _voters: &[BTreeSet<ReplicaId>]) {}
 
-    /// The machine has applied everything up to `state.last`. Short, never blocks.
+    /// Called when the state machine has applied all entries up to `state.last`. Must be fast and must not block.
     fn applied(&self, state: AppliedState);
 }
 
-/// When a group's log may be purged, and what openraft is told its snapshot is.
+/// Selects the checkpoint that openraft uses as the snapshot, and therefore how far the log may be purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Snapshots {
-    /// An ordinary topic: the checkpoint of the last roll at or below log start.
+    /// The checkpoint of the last segment roll at or below the log start offset. Used for regular topics.
     AtLogStart,
-    /// Controller and coordinators: the newest checkpoint; the log before it is not needed.
+    /// The newest checkpoint. Used for the controller and coordinators, which do not need the log before it.
     Latest,
 }
 
-/// What an applier works on, and from where it goes on.
+/// The dependencies and initial state of an [`Applier`].
 pub struct ApplierConfig {
     /// The group's log.
     pub log: Arc<Log>,
     /// The data directory's journal.
     pub journal: Arc<Journal>,
-    /// The machine, restored from `checkpoint`.
+    /// The state machine, restored from `checkpoint`.
     pub machine: Arc<dyn SharedMachine>,
     /// The recovered checkpoint.
     pub checkpoint: Option<Checkpoint>,
-    /// Told what is applied.
+    /// The observer to notify after entries are applied.
     pub observer: Arc<dyn Observer>,
-    /// What openraft is shown as the snapshot.
+    /// The policy that selects the checkpoint used as openraft's snapshot.
     pub snapshots: Snapshots,
-    /// Bytes applied since their groups' last checkpoints, over the whole broker.
+    /// The broker-wide count of bytes applied since each group's last checkpoint.
     pub replay_bytes: Arc<AtomicU64>,
-    /// The bug that is planted, if one is.
+    /// The planted bug, if any.
     pub flaws: Flaws,
 }
 
 /// The state machine of one group.
 pub struct Applier {
-    /// [`SharedMachine::reads_records`], asked once and not for each entry.
+    /// The cached result of [`SharedMachine::reads_records`], to avoid a call per entry.
     reads_records: bool,
     log: Arc<Log>,
     journal: Arc<Journal>,
@@ -109,16 +104,16 @@ pub struct Applier {
     next_offset: Offset,
     blank_term: Option<Term>,
     membership: RaftStoredMembership,
-    /// The index of the last checkpoint captured, and the bytes applied since.
+    /// The index of the last captured checkpoint. `since_checkpoint` counts the bytes applied after it.
     last_checkpoint: Option<RaftIndex>,
     since_checkpoint: u64,
     replay_bytes: Arc<AtomicU64>,
     flaws: Flaws,
-    /// Captured checkpoints of entries that are not synced yet: nothing persistent may name those.
+    /// Checkpoints that are held back until their entries are synced, because persistent state must not refer to unsynced entries.
     unflushed: VecDeque<Checkpoint>,
-    /// Batches that were read ahead, for a machine that reads records. They need not be committed yet.
+    /// Batches read ahead for a state machine that reads records. They may not be committed yet.
     ahead: VecDeque<(LogId, Body)>,
-    /// Gets this applier when openraft drops it.
+    /// The channel that returns this applier to its owner when openraft drops it.
     heir: Option<oneshot::Sender<Self>>,
 }
 
@@ -141,10 +136,10 @@ impl Drop for Applier {
 }
 
 impl Applier {
-    /// An applier that goes on from a checkpoint.
+    /// Creates an applier that resumes from the checkpoint in `config`.
     ///
     /// # Errors
-    /// If the checkpoint's membership is damaged.
+    /// Fails if the checkpoint's membership is corrupt.
     pub fn new(config: ApplierConfig) -> io::Result<Self> {
         let checkpoint = config.checkpoint.as_ref();
         let membership = checkpoint.map(|d| decode_stored_membership(&d.membership)).transpose()?.unwrap_or_default();
@@ -170,26 +165,28 @@ impl Applier {
         })
     }
 
-    /// The last entry that was applied.
+    /// Returns the index of the last applied entry.
     pub(super) fn last(&self) -> Option<RaftIndex> {
         self.last.map(|last| last.index)
     }
 
-    /// Returns where the applier arrives when its core has ended: openraft does not give it back.
+    /// Returns a receiver that yields this applier when the Raft core drops it. openraft has no API to return the state machine.
     pub(super) fn when_dropped(&mut self) -> oneshot::Receiver<Self> {
         let (heir, returned) = oneshot::channel();
         self.heir = Some(heir);
         returned
     }
 
-    /// Applies one entry. Returns what its proposer is told.
+    /// Applies one entry and returns the response for its proposer.
     fn apply_one(&mut self, id: LogId, payload: EntryPayload<Command, ReplicaId, ()>) -> io::Result<Applied> {
         let expected = self.last.map_or(0, |last| last.index.0 + 1);
-        assert_eq!(id.index.0, expected, "entries are applied in order, each once");
-        // The entry at the Raft cut has its checkpoint, and may not be in the log.
+        assert_eq!(id.index.0, expected, "entries must be applied in order and exactly once");
+
+        // The last purged entry already has a checkpoint and may no longer be in the log.
         if self.starts_segment(&payload) && self.log.state().purged != self.last && self.is_worth_at_roll() {
             self.capture();
         }
+
         let base_offset = self.next_offset;
         let is_blank = matches!(payload, EntryPayload::Blank);
         match payload {
@@ -203,26 +200,26 @@ impl Applier {
             }
             EntryPayload::Normal(Command::Stored(summary)) => self.apply_summary(id, &summary)?,
             EntryPayload::Normal(other) => {
-                return Err(io::Error::other(format!("apply {other}: not read from the log")));
+                return Err(io::Error::other(format!("cannot apply {other}: the entry was not read from the log")));
             }
         }
         self.last = Some(id);
         Ok(Applied { base_offset, is_blank })
     }
 
-    /// Whether the next entry to apply begins a segment: a replica that lags can be sent the state before it.
+    /// Returns whether the next entry to apply starts a new segment. The state just before such an entry can be sent to a lagging replica as a snapshot.
     fn starts_segment(&self, payload: &EntryPayload<Command, ReplicaId, ()>) -> bool {
         let Some(last) = self.last else { return false };
         match payload {
             EntryPayload::Normal(Command::Stored(summary)) => summary.starts_segment,
-            // Blanks and memberships do not carry this flag. They are rare.
+            // Blank and membership entries do not carry the flag. They are rare, so query the log.
             _ => self.log.point_at(last.index).is_ok_and(|point| point.ends_segment),
         }
     }
 
     fn apply_summary(&mut self, id: LogId, summary: &EntrySummary) -> io::Result<()> {
         match &summary.raft_body {
-            // The content of a lost entry is unknown, as the operator has been told.
+            // The content of a lost entry is unknown, so only its offsets are skipped. The loss has already been reported to the operator.
             Some((RaftEntryKind::Lost, _)) => self.next_offset = Offset(summary.header.next_offset()),
             Some((_, body)) => self.fold(id, Payload::Command(body))?,
             None => {
@@ -231,6 +228,7 @@ impl Applier {
                 self.next_offset = Offset(summary.header.next_offset());
             }
         }
+
         let bytes = u64::from(summary.size_bytes);
         self.since_checkpoint += bytes;
         self.replay_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -241,13 +239,14 @@ impl Applier {
         Ok(())
     }
 
-    /// Reads the batch of an entry, from memory or else the disk; for a machine that reads records, some after it too.
+    /// Reads an entry's batch from the cache or from disk. If the state machine reads records, also reads the batches that follow.
     async fn read_ahead(&mut self, id: LogId) -> io::Result<()> {
         while self.ahead.pop_front_if(|(before, _)| before.index < id.index).is_some() {}
-        // A batch with this id is this entry, even if it was not committed yet when it was read.
+        // A batch with the same log id is the same entry, even if it was read before it was committed.
         if self.ahead.front().is_some_and(|(first, _)| *first == id) {
             return Ok(());
         }
+
         let last = self.log.state().last.filter(|_| self.reads_records);
         let range = id.index..last.unwrap_or(id).index.next();
         let stored = match self.log.cached_entries(&range, READ_AHEAD_BYTES).map_err(io::Error::other)? {
@@ -263,7 +262,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Whether the machine needs more than an entry's header.
+    /// Returns whether the state machine needs the entry's whole batch rather than only its header.
     fn needs_batch(&self, summary: &EntrySummary) -> bool {
         summary.raft_body.is_none() && (self.reads_records || summary.header.is_control())
     }
@@ -272,18 +271,18 @@ impl Applier {
     fn take_batch(&mut self, id: LogId) -> io::Result<Bytes> {
         match self.ahead.pop_front() {
             Some((found, Body::Records(batch))) if found == id => Ok(batch),
-            _ => Err(io::Error::other(format!("entry {id} holds no records"))),
+            _ => Err(io::Error::other(format!("entry {id} contains no records"))),
         }
     }
 
-    /// Whether the segments since the last roll with a checkpoint hold as much as a snapshot takes. Checkpoints at
-    /// other places do not count: segments are deleted only up to such a roll.
+    /// Returns whether a segment roll should get a checkpoint: the segments written since the last checkpointed roll must be at least as large as a snapshot. Other checkpoints are ignored because segments are only deleted up to a checkpointed roll.
     fn is_worth_at_roll(&self) -> bool {
         let snapshot_bytes = self.machine.snapshot_size_hint();
-        // Every roll of an ordinary topic gets one: deleted records leave the disk only up to such a checkpoint.
+        // Regular topics get a checkpoint at every roll, because disk space for deleted records is only reclaimed up to such a checkpoint.
         if snapshot_bytes == 0 || !self.reads_records {
             return true;
         }
+
         let durable = self.journal.group(self.log.id()).checkpoints;
         let rolls = self.unflushed.iter().chain(&durable).filter(|it| it.roll);
         let (last_roll, applied) = (rolls.map(|it| it.id.index).max(), self.last.map(|last| last.index));
@@ -293,22 +292,21 @@ impl Applier {
         bytes >= snapshot_bytes
     }
 
-    /// Folds an entry into the machine. If that fails, this replica stops: skipped, the entry would make it differ.
+    /// Applies an entry to the state machine. An error stops this replica, because skipping the entry would make it diverge from the others.
     fn fold(&self, id: LogId, what: Payload<'_>) -> io::Result<()> {
         let entry = Committed { id, payload: what };
-        // A panic stops this replica and not the broker, which would meet the same entry again after a restart. But
-        // the whole broker depends on the controller's state.
+        // A panic stops only this replica, because a restarted broker would hit the same entry again. The controller is the exception: the whole broker depends on its state.
         let folded = match self.log.id() {
             PartitionId::CONTROLLER => self.machine.apply(entry),
             _ => self.machine.apply_or_catch(entry),
         };
-        folded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("apply entry {id}: {error}")))
+        folded.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("failed to apply entry {id}: {error}")))
     }
 
     fn publish(&self, replies: &mut Vec<(ApplyResponder<TypeConfig>, Applied)>) {
         if let Some(last) = self.last {
             let (next_offset, blank_term) = (self.next_offset, self.blank_term);
-            // Only the applier changes the machine, so this is still its log start when the observer is told.
+            // Only the applier modifies the state machine, so the log start offset cannot change before the observer is notified.
             let (log_start, transactions) = self.machine.marks();
             self.observer.applied(AppliedState { last, next_offset, log_start, transactions, blank_term });
         }
@@ -317,19 +315,20 @@ impl Applier {
         }
     }
 
-    /// Captures a checkpoint of what is applied, and hands the journal those whose entries are synced.
+    /// Captures a checkpoint of the applied state, and writes to the journal all pending checkpoints whose entries are synced.
     fn capture(&mut self) {
         let Some(id) = self.last else { return };
         let point = match self.log.point_at(id.index) {
             Ok(point) => point,
-            // The entry that was just applied is damaged: the next checkpoint will do.
+            // The entry that was just applied is corrupt. Skip this checkpoint and rely on the next one.
             Err(error) => {
-                tracing::error!(partition = %self.log.id(), %id, %error, "a checkpoint is skipped: its entry cannot be read");
+                tracing::error!(partition = %self.log.id(), %id, %error, "skipping a checkpoint because its entry cannot be read");
                 return;
             }
         };
+
         let (machine, log_start) = self.machine.snapshot();
-        assert_eq!(point.next_offset, self.next_offset, "offsets-follow-prefix: the log and the applier count alike");
+        assert_eq!(point.next_offset, self.next_offset, "offsets-follow-prefix: the log and the applier must agree on the next offset");
         let checkpoint = Checkpoint {
             id,
             membership: encode_stored_membership(&self.membership),
@@ -340,6 +339,7 @@ impl Applier {
             place: Some(point.place),
             roll: point.ends_segment,
         };
+
         self.last_checkpoint = Some(id.index);
         self.replay_bytes.fetch_sub(self.since_checkpoint, Ordering::Relaxed);
         self.since_checkpoint = 0;
@@ -356,13 +356,13 @@ impl Applier {
             match self.log.put_checkpoint(checkpoint.clone(), Box::new(drop)) {
                 Ok(()) => {}
                 Err(LogError::NotFlushed { .. }) => return self.unflushed.push_front(checkpoint),
-                // The log has failed, and the process is about to end. The next start uses what the journal has.
+                // The log has failed and the process is about to exit. The next start uses the checkpoints already in the journal.
                 Err(_) => return,
             }
         }
     }
 
-    /// Captures a checkpoint if anything was applied since the last one, and enough to be worth it.
+    /// Captures a checkpoint if enough has been applied since the last one to justify its cost.
     pub fn checkpoint(&mut self) {
         if (self.last.is_some_and(|last| Some(last.index) != self.last_checkpoint) && self.is_worth())
             || self.has_rolled()
@@ -373,7 +373,7 @@ impl Applier {
         }
     }
 
-    /// Whether the log has rolled behind the last applied entry, and no checkpoint says so yet.
+    /// Returns whether a new segment starts right after the last applied entry and that roll still needs a checkpoint.
     fn has_rolled(&self) -> bool {
         let Some(last) =
             self.last.filter(|last| self.log.active_start().is_some_and(|(first, _)| first == last.index.next()))
@@ -385,31 +385,32 @@ impl Applier {
         !is_known && self.log.state().purged != Some(last) && self.is_worth_at_roll()
     }
 
-    /// Whether a restart would read more of the log back than a snapshot takes.
+    /// Returns whether the log that a restart would replay is at least as large as a snapshot.
     fn is_worth(&self) -> bool {
         self.since_checkpoint >= self.machine.snapshot_size_hint()
     }
 
-    /// Goes on from a state that the leader has sent. It is durable before anything here relies on it; then openraft
-    /// purges the log up to there. Later entries of this log stay: the leader has the same ones, or truncates them.
+    /// Installs a snapshot received from the leader. The snapshot is made durable before it takes effect, and openraft then purges the log up to it. Later entries stay in the log: they either match the leader's or are truncated by the leader.
     async fn install(&mut self, snapshot: Checkpoint) -> io::Result<()> {
         if self.last.is_some_and(|last| last.index >= snapshot.id.index) {
-            return Err(io::Error::other(format!("a snapshot at {} is behind what is applied", snapshot.id)));
+            return Err(io::Error::other(format!("the snapshot at {} is not ahead of the last applied entry", snapshot.id)));
         }
         let membership = decode_stored_membership(&snapshot.membership)?;
         let take_over = Arc::clone(&self.machine)
             .restore(&snapshot.machine)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("a snapshot: {error}")))?;
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("invalid snapshot: {error}")))?;
+
         let (done, durable) = oneshot::channel();
         let done = Box::new(move |outcome| drop(done.send(outcome)));
         self.journal.put_checkpoint(self.log.id(), Checkpoint { place: None, ..snapshot.clone() }, done);
         durable.await.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
+
         take_over();
         self.observer.voters(membership.membership().get_joint_config());
         self.membership = membership;
         self.last = Some(snapshot.id);
         self.next_offset = snapshot.next_offset;
-        // The leader of the last entry's term had its blank applied before.
+        // The blank entry of the snapshot's term precedes the snapshot's last entry, so it counts as applied.
         self.blank_term = Some(snapshot.id.term);
         self.last_checkpoint = Some(snapshot.id.index);
         self.replay_bytes.fetch_sub(self.since_checkpoint, Ordering::Relaxed);
@@ -428,7 +429,7 @@ impl Applier {
                 let (limit, purged) =
                     (self.machine.log_start().max(self.log.cleaned().cut_limit), self.log.state().purged);
                 self.journal.snapshot(id, limit).filter(|it| Some(it.id) >= purged).or_else(|| {
-                    // The cut may lie above the limit known here: after a start, or if the snapshot was received.
+                    // After a restart or a snapshot install, the purge point may be above the locally known limit.
                     self.journal.group(id).checkpoints.into_iter().find(|it| Some(it.id) == purged)
                 })
             }
@@ -443,10 +444,10 @@ fn snapshot_of(checkpoint: Checkpoint) -> io::Result<SnapshotOf<TypeConfig, Chec
     Ok(SnapshotOf::<TypeConfig, Checkpoint> { meta, snapshot: checkpoint })
 }
 
-/// The stored form of "no entry has set a membership yet".
+/// The stored index that means "no entry has set a membership yet".
 const NO_INDEX: u64 = u64::MAX;
 
-/// Encodes a membership with the id of the entry that set it: a checkpoint's opaque part.
+/// Encodes a membership and the id of the entry that set it. Checkpoints store the result as opaque bytes.
 pub(super) fn encode_stored_membership(stored: &RaftStoredMembership) -> Bytes {
     let mut out = Vec::with_capacity(64);
     let (term, index) = stored.log_id().as_ref().map_or((0, NO_INDEX), |id| (log_id(id).term.0, id.index()));
@@ -457,7 +458,7 @@ pub(super) fn encode_stored_membership(stored: &RaftStoredMembership) -> Bytes {
 }
 
 pub(super) fn decode_stored_membership(bytes: &[u8]) -> io::Result<RaftStoredMembership> {
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "stored membership is damaged");
+    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "stored membership is corrupt");
     let (term, rest) = bytes.split_first_chunk::<8>().ok_or_else(damaged)?;
     let (index, rest) = rest.split_first_chunk::<8>().ok_or_else(damaged)?;
     let (term, index) = (u64::from_be_bytes(*term), u64::from_be_bytes(*index));
@@ -519,7 +520,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
     }
 }
 
-/// Makes a captured checkpoint durable and shows it to openraft as the snapshot.
+/// Makes a captured checkpoint durable and returns it to openraft as the snapshot.
 pub struct Builder {
     journal: Arc<Journal>,
     checkpoint: Option<Checkpoint>,
@@ -532,12 +533,12 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let Some(checkpoint) = self.checkpoint.take() else {
             return Err(io::Error::other("no checkpoint at or below log start"));
         };
-        // openraft purges next: nothing may be purged for a checkpoint that a power cut could take away.
+
+        // openraft purges the log next, so the checkpoint must first be able to survive a power loss.
         let (done, durable) = oneshot::channel();
         self.journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
         let synced = durable.await.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")));
-        // On a full disk the journal keeps new records waiting, but the checkpoints that it shows are durable. An error
-        // would end this replica, which is about to free space.
+        // On a full disk the journal defers new records, but the checkpoints that it returns are already durable. Ignore that error, because it would stop a replica that is about to free space.
         synced.or_else(|error| if error.kind() == io::ErrorKind::StorageFull { Ok(()) } else { Err(error) })?;
         snapshot_of(checkpoint)
     }

@@ -1,4 +1,4 @@
-//! Runs blocking work on the disk's own threads, and awaits the result.
+//! Runs blocking work on the disk's thread pool and awaits the result.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -7,15 +7,15 @@ use crate::log::cleaned::{CleanError, Swap};
 use crate::log::disk::{Disk, Lane};
 use crate::log::{Log, LogError};
 
-/// A job was not done: the disk has stopped, and so has the broker, or the job has panicked.
+/// A disk job did not complete, because the disk stopped along with the broker or because the job panicked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the disk has stopped")]
 pub struct DiskStopped;
 
-/// Runs `work` in a lane of the disk and waits for its result.
+/// Runs `work` on the given disk lane and waits for its result.
 ///
 /// # Errors
-/// If the disk stopped before the work was done, or the work panicked. The disk's thread survives a panic.
+/// Fails if the disk stopped before the work completed, or if the work panicked. The disk thread survives a panic.
 pub async fn on_disk<T: Send + 'static>(
     disk: &Arc<dyn Disk>,
     lane: Lane,
@@ -24,7 +24,7 @@ pub async fn on_disk<T: Send + 'static>(
     let (tell, done) = tokio::sync::oneshot::channel();
     let job = move || {
         if let Ok(done) = catch_unwind(AssertUnwindSafe(work)) {
-            // The receiver is gone if the caller's task was cancelled.
+            // The receiver is gone if the caller's task was canceled.
             drop(tell.send(done));
         }
     };
@@ -32,14 +32,14 @@ pub async fn on_disk<T: Send + 'static>(
     done.await.map_err(|_| DiskStopped)
 }
 
-/// Waits for [`Log::swap`], which goes on if the caller stops waiting.
+/// Runs [`Log::swap`] and waits for the result. The swap continues even if this future is dropped.
 pub(crate) async fn swap(log: &Arc<Log>, swap: Swap) -> Result<(), CleanError> {
     let (tell, swapped) = tokio::sync::oneshot::channel();
     log.swap(swap, Box::new(move |outcome| drop(tell.send(outcome))));
     swapped.await.unwrap_or(Err(LogError::Closed.into()))
 }
 
-/// Waits for [`Log::check_room_to_clean`].
+/// Runs [`Log::check_room_to_clean`] on a disk thread and waits for the result.
 pub(crate) async fn check_room_to_clean(log: &Arc<Log>, bytes: u64) -> Result<(), CleanError> {
     let (disk, log) = (log.disk(), Arc::clone(log));
     on_disk(&disk, Lane::Background, move || log.check_room_to_clean(bytes)).await.map_err(|_| LogError::Closed)?

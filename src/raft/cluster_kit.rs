@@ -1,4 +1,4 @@
-//! Several brokers' groups in one process, over a network in memory, for the tests of replication.
+//! A harness for replication tests that runs several brokers in one process over an in-memory network.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -35,7 +35,7 @@ use crate::protocol::compression::Compression;
 use crate::protocol::record::{BatchBuilder, NewRecord};
 use crate::sync::{Mutex, order};
 
-/// The one group there is.
+/// The id of the test cluster's only Raft group.
 pub(super) const ID: PartitionId = PartitionId { topic: TopicId([8; 16]), partition: PartitionIndex(0) };
 const CLUSTER: &str = "kit";
 const PIPE_BYTES: usize = 64 << 10;
@@ -44,11 +44,11 @@ const PIPE_BYTES: usize = 64 << 10;
 #[derive(Default)]
 struct Wires {
     listeners: HashMap<String, mpsc::UnboundedSender<Connection>>,
-    /// Pairs that cannot talk.
+    /// The broker pairs that are partitioned from each other.
     cut: BTreeSet<(i32, i32)>,
-    /// How many connections were refused, by the brokers (from, to).
+    /// The number of refused connections for each (from, to) broker pair.
     refused: BTreeMap<(i32, i32), u32>,
-    /// The tasks that carry the bytes, by the brokers (from, to).
+    /// The tasks that forward bytes, each with its (from, to) broker pair.
     pumps: Vec<((i32, i32), AbortHandle)>,
 }
 
@@ -97,7 +97,7 @@ impl Network for Wire {
             };
             let (here, there) = (tokio::io::duplex(PIPE_BYTES), tokio::io::duplex(PIPE_BYTES));
             let pairs = [(self.me, peer), (peer, self.me)];
-            // A task carries the bytes from one side to the other, so that a cut can stop them on their way.
+            // A task forwards the bytes in each direction, so that a network partition can drop them in flight.
             let ((my_out, out_pump), (my_in, in_pump)) = (here, there);
             let ((their_in, to_them), (their_out, from_them)) =
                 (tokio::io::duplex(PIPE_BYTES), tokio::io::duplex(PIPE_BYTES));
@@ -145,7 +145,7 @@ impl Observer for Seen {
     }
 }
 
-/// One broker: its disk, and the group on it while it runs.
+/// A test broker: its disk and, while it is running, its Raft group.
 pub(super) struct Node {
     pub(super) me: ReplicaId,
     pub(super) disk: MemDisk,
@@ -186,7 +186,7 @@ pub(super) fn batch_of(text: &str) -> Bytes {
 }
 
 impl Cluster {
-    /// Brokers 1 to `brokers`, of which the first `founders` have a replica from the beginning.
+    /// Starts brokers 1 to `brokers`. The first `founders` brokers are the group's initial voters.
     pub(super) async fn start(brokers: i32, founders: i32) -> Self {
         let node = |broker| Node { me: replica(broker), disk: MemDisk::inline(), life: None };
         let nodes = (1..=brokers).map(|broker| (broker, node(broker))).collect();
@@ -198,7 +198,7 @@ impl Cluster {
         cluster
     }
 
-    /// The links of a broker to the others, as of the cluster `of`.
+    /// Creates a broker's links to the other brokers, using `of` as the cluster id.
     pub(super) fn peers(&self, broker: i32, of: &str) -> Arc<Peers> {
         let peers = Peers::new(Arc::new(Wire { me: broker, wires: Arc::clone(&self.wires) }), of);
         for other in self.nodes.keys().filter(|other| **other != broker) {
@@ -288,19 +288,19 @@ impl Cluster {
         self.hang_up(|pair| pairs.contains(&pair));
     }
 
-    /// Closes a broker's replica to the others: their sessions with it are refused.
+    /// Unregisters a broker's replica, so that replication sessions from other brokers are rejected.
     pub(super) fn shut(&self, broker: i32) {
         self.node(broker).close(ID);
         self.hang_up(|(from, to)| from == broker || to == broker);
     }
 
-    /// Opens a broker's replica to the others again.
+    /// Registers a broker's replica again, so that other brokers can reach it.
     pub(super) fn open(&self, broker: i32) {
         let group = self.group(broker);
         self.node(broker).open(ID, group.member(), group.voters(), group.order());
     }
 
-    /// How often a broker has tried in vain to connect to another.
+    /// Returns the number of refused connection attempts from one broker to another.
     pub(super) fn refused(&self, from: i32, to: i32) -> u32 {
         self.wires.lock().refused.get(&(from, to)).copied().unwrap_or_default()
     }
@@ -321,7 +321,7 @@ impl Cluster {
         self.nodes[&broker].life.as_ref().unwrap().machine.lock().log_start()
     }
 
-    /// What a broker has applied.
+    /// Returns a broker's applied state.
     pub(super) fn seen(&self, broker: i32) -> Option<AppliedState> {
         *self.nodes[&broker].life.as_ref().unwrap().seen.state.lock()
     }
@@ -333,15 +333,15 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        panic!("never came true: {what}");
+        panic!("timed out waiting until {what}");
     }
 
-    /// The leader that may serve, if there is one: it has applied the first entry of its term.
+    /// Returns the leader that has applied the first entry of its term and may serve reads, if any.
     pub(super) fn leader(&self) -> Option<(i32, Term)> {
         self.serving().into_iter().max_by_key(|(_, term)| *term)
     }
 
-    /// The brokers that would serve a read.
+    /// Returns the brokers that would serve a read.
     pub(super) fn serving(&self) -> Vec<(i32, Term)> {
         let serves = |(broker, node): (&i32, &Node)| {
             let life = node.life.as_ref().filter(|life| life.node.has_lease(ID))?;
@@ -351,11 +351,11 @@ impl Cluster {
     }
 
     pub(super) async fn elected(&self) -> (i32, Term) {
-        self.until("a replica leads", |cluster| cluster.leader().is_some()).await;
+        self.until("a leader is elected", |cluster| cluster.leader().is_some()).await;
         self.leader().unwrap()
     }
 
-    /// Waits until this broker leads: any other leader is asked to hand over to it.
+    /// Waits until `broker` is the leader, transferring leadership to it if necessary.
     pub(super) async fn elect(&self, broker: i32) -> Term {
         for _ in 0..100 {
             let (leader, term) = self.elected().await;
@@ -367,7 +367,7 @@ impl Cluster {
             life.group.transfer(replica(broker)).await;
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        panic!("broker {broker} is not elected");
+        panic!("broker {broker} was not elected");
     }
 
     pub(super) async fn propose(&self, broker: i32, term: Term, text: &str) -> Result<Proposed, ProposeError> {
@@ -379,7 +379,7 @@ impl Cluster {
         outcome.await.unwrap()
     }
 
-    /// All entries that a broker's log still holds.
+    /// Returns all unpurged entries of a broker's log.
     pub(super) fn entries(&self, broker: i32) -> Vec<crate::log::entry::StoredEntry> {
         let log = self.group(broker).log();
         let state = log.state();

@@ -1,4 +1,4 @@
-//! One group on several brokers: replication, elections, and replicas that are added later.
+//! Tests one Raft group across several brokers: replication, elections, and adding replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,18 +62,17 @@ async fn the_largest_batch_that_is_taken_reaches_every_broker() {
     let term = cluster.elect(1).await;
     let largest = usize::try_from(BATCH_BYTES_MAX).unwrap();
     let around = batch_of("").len();
-    // The lengths of a record and of its value take more bytes the longer these are.
+    // The record length and value length are varints, which need extra bytes for a large value.
     let text = "x".repeat(largest - around - 6);
     assert_eq!(batch_of(&text).len(), largest);
     cluster.propose(1, term, &text).await.unwrap();
     all_have(&cluster, &[1, 2, 3], 1).await;
 }
 
-/// How soon a replica that can be reached again has what it lacks: some beats, and a session that is opened.
+/// The time allowed for a replica to catch up once it is reachable again: a few heartbeats plus opening a session.
 const SENT_WITHIN: Duration = Duration::from_millis(400);
 
-/// Returns how long broker 3 lacks something at most after an absence. The absences end at different times between
-/// beats, and between the leader's attempts to reach it.
+/// Returns the longest time that broker 3 needs to catch up after an outage. The outages vary in length, so that they end at different points between heartbeats and between the leader's retries.
 async fn longest_wait(
     cluster: &mut Cluster,
     goes: impl AsyncFn(&mut Cluster),
@@ -125,9 +124,9 @@ async fn a_broker_that_stays_away_is_not_tried_more_often_than_it_is_sent_beats(
     for (tenth, next) in (1..=100u32).zip(1..) {
         produce(&cluster, 1, term, next..next + 1).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
-        // One attempt for each beat, and those of a group that waits longer and longer.
+        // Expect one connection attempt per heartbeat, plus the group's own retries, which back off.
         let tried = cluster.refused(1, 3);
-        assert!(tried <= tenth + tenth / 10 + 6, "{tried} times in {tenth} tenths of a second");
+        assert!(tried <= tenth + tenth / 10 + 6, "{tried} attempts in {tenth} tenths of a second");
     }
 }
 
@@ -139,7 +138,7 @@ async fn when_a_leader_dies_another_goes_on_with_all_that_was_acknowledged() {
     for round in 0..6 {
         let leader = 1 + round % 3;
         let term = cluster.elect(leader).await;
-        assert!(term >= last_term, "terms only grow");
+        assert!(term >= last_term, "the term must not decrease");
         produce(&cluster, leader, term, next..next + 20).await;
         next += 20;
         cluster.kill(leader).await;
@@ -197,9 +196,9 @@ async fn a_leader_that_has_handed_over_does_not_claim_its_term_again() {
     let claims = |cluster: &Cluster| cluster.node(1).leader(ID) == Some((BrokerId(1), term));
     cluster.until("broker 1 claims the group", claims).await;
     cluster.node(1).withdraw(ID);
-    // Its term's first entry may be applied only now, if its followers were away.
+    // If the followers were unreachable, the first entry of the term may be applied only after the claim is withdrawn.
     cluster.node(1).began_term(ID, term);
-    assert!(!claims(&cluster), "no other leader would be elected, should the one that was asked have died");
+    assert!(!claims(&cluster), "the claim would block elections if the transfer target died");
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,14 +221,14 @@ async fn a_replica_that_comes_later_is_sent_the_state_and_what_is_behind_it() {
     all_have(&cluster, &[4], 400).await;
     let start = cluster.log_start(4);
     assert_eq!(start, Offset(300));
-    assert!(cluster.group(4).log().state().purged.is_some(), "it begins behind the state it was sent");
+    assert!(cluster.group(4).log().state().purged.is_some(), "the new replica's log should start after the snapshot");
     let voters = BTreeSet::from([replica(2), replica(3), replica(4)]);
     let at = cluster.group(1).members().at;
     cluster.group(1).change_voters(voters, at).await.unwrap();
     cluster.kill(1).await;
     let term = cluster.elect(4).await;
     produce(&cluster, 4, term, 400..420).await;
-    // It keeps what it was sent through a restart.
+    // The installed snapshot survives a restart.
     cluster.kill(4).await;
     cluster.boot(4).await;
     let term = cluster.elect(2).await;
@@ -243,10 +242,10 @@ async fn a_leader_waits_until_enough_replicas_hold_an_entry_or_it_cannot_know() 
     let (term, group) = (cluster.elect(1).await, cluster.group(1));
     cluster.shut(3);
     let index = cluster.propose(1, term, "a record").await.unwrap().id.index;
-    assert!(group.is_held_by(2, index).await, "it is committed");
+    assert!(group.is_held_by(2, index).await, "a committed entry should be on two replicas");
     let mut by_all = std::pin::pin!(group.is_held_by(3, index));
     let waited = tokio::time::timeout(Duration::from_secs(5), &mut by_all).await;
-    assert!(waited.is_err(), "broker 3 is away");
+    assert!(waited.is_err(), "the wait should not finish while broker 3 is unreachable");
     cluster.open(3);
     assert!(by_all.await);
 
@@ -254,13 +253,13 @@ async fn a_leader_waits_until_enough_replicas_hold_an_entry_or_it_cannot_know() 
         group.add_learner(replica(4)).await.unwrap();
         group.change_voters((1..=4).map(replica).collect(), group.members().at).await.unwrap();
     };
-    assert_eq!(tokio::join!(group.is_held_by(4, index), grows), (true, ()), "the members have changed");
+    assert_eq!(tokio::join!(group.is_held_by(4, index), grows), (true, ()), "the wait should count the new voter");
 
     let never = RaftIndex(u64::MAX);
     let (held, _) = tokio::join!(group.is_held_by(2, never), cluster.elect(2));
-    assert!(!held, "another leads");
+    assert!(!held, "the wait should fail when leadership is lost");
     let group = cluster.group(2);
-    assert_eq!(tokio::join!(group.is_held_by(2, never), group.stop()), (false, ()), "it has stopped");
+    assert_eq!(tokio::join!(group.is_held_by(2, never), group.stop()), (false, ()), "the wait should fail when the group stops");
 }
 
 /// Allows every vote.
@@ -283,7 +282,7 @@ impl VotePolicy for Anything {
     fn did_not_vote(&self, _: PartitionId, _: ReplicaId, _: Term) {}
 }
 
-/// Asks a replica for a vote as broker 3, and returns what it says.
+/// Requests a vote from a replica on behalf of broker 3, and returns the response or error as text.
 async fn asks(peers: Arc<Peers>, group: PartitionId, to: ReplicaId) -> String {
     let mut network = GroupNetwork::new(peers, Arc::new(Anything), group).new_client(to, &()).await;
     let leader = openraft::impls::leader_id_std::LeaderId { term: 9, voted_for: replica(3) };
@@ -299,13 +298,13 @@ async fn a_peer_of_another_cluster_and_one_that_asks_for_a_replica_that_is_not_t
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     let told = asks(cluster.peers(3, "another"), ID, replica(1)).await;
-    assert!(told.contains("this broker is of cluster kit, not of \"another\""), "{told}");
+    assert!(told.contains("this broker belongs to cluster kit, not \"another\""), "{told}");
     let other = PartitionId { topic: TopicId([1; 16]), ..ID };
     let told = asks(cluster.peers(3, "kit"), other, replica(1)).await;
-    assert!(told.contains("is not open here"), "{told}");
+    assert!(told.contains("is not open on this broker"), "{told}");
     let later = ReplicaId { incarnation: Incarnation(77), ..replica(1) };
     let told = asks(cluster.peers(3, "kit"), ID, later).await;
-    assert!(told.contains("is not open here"), "an incarnation that is not this one: {told}");
+    assert!(told.contains("is not open on this broker"), "a different incarnation should be rejected: {told}");
     produce(&cluster, 1, term, 0..3).await;
 }
 
@@ -315,11 +314,11 @@ async fn rest(seconds: u64) {
 }
 
 async fn since(began: tokio::time::Instant, cluster: &Cluster, not: i32) -> Duration {
-    cluster.until("another leads", |cluster| cluster.leader().is_some_and(|(leader, _)| leader != not)).await;
+    cluster.until("a new leader is elected", |cluster| cluster.leader().is_some_and(|(leader, _)| leader != not)).await;
     began.elapsed()
 }
 
-/// How soon there is a new leader: suspicion, promise, jitter, an election.
+/// The maximum failover time, which covers failure detection, expiry of the vote promise, jitter and one election.
 const FAILOVER_MAX: Duration = Duration::from_millis(1_200);
 
 #[tokio::test(start_paused = true)]
@@ -367,9 +366,9 @@ async fn a_leader_that_is_back_before_it_is_suspected_does_not_go_on_as_one() {
     assert!(began.elapsed() < Duration::from_millis(100));
     for _ in 0..20 {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        assert!(cluster.serving().iter().all(|(_, term)| *term > old), "in the term of its last life");
+        assert!(cluster.serving().iter().all(|(_, term)| *term > old), "a broker is serving in the term from before the restart");
     }
-    cluster.until("a replica leads anew", |cluster| cluster.leader().is_some_and(|(_, term)| term > old)).await;
+    cluster.until("a leader is elected in a new term", |cluster| cluster.leader().is_some_and(|(_, term)| term > old)).await;
     assert!(began.elapsed() < FAILOVER_MAX * 2, "{:?}", began.elapsed());
     let (new, term) = cluster.leader().unwrap();
     produce(&cluster, new, term, 3..6).await;

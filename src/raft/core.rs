@@ -1,10 +1,9 @@
-//! A replica's openraft instance, its *core*: shut down while the replica rests, and started again when it is needed
-//! (decision 19).
+//! Manages a replica's openraft instance, called its *core*. The core is shut down while the replica hibernates and is restarted on demand (decision 19).
 //!
 //! # Invariants
-//! - A replica has one core at a time, and one applier for all of them.
-//! - A core rests only while no caller holds it. Its last metrics stand for it, until those of the next say the same.
-//! - Only a core that led when it was shut down is restored as the leader.
+//! - A replica has at most one core at a time, and its successive cores share one applier.
+//! - A core hibernates only when no caller holds a reference to it. Its last metrics are reported in its place until the next core reaches the same state.
+//! - A core is restored as the leader only if it was the leader when it was shut down.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,10 +28,10 @@ pub(super) type Raft = openraft::Raft<TypeConfig, Applier>;
 pub(super) type Metrics = RaftMetrics<TypeConfig>;
 pub(super) type Stopped = Fatal<TypeConfig>;
 
-/// How long a leader that wakes waits until its core knows what the followers hold. No other broker is asked for that.
+/// How long a waking leader waits for its core to restore the followers' replication progress. This involves no requests to other brokers.
 const PROGRESS_PATIENCE: Duration = Duration::from_secs(1);
 
-/// What each core of a replica is made of. Its group owns these: they hold the node, which holds the [`Core`].
+/// The components from which each of a replica's cores is built. The group owns them to avoid a reference cycle: they hold the node, which holds the [`Core`].
 pub(super) struct Parts {
     pub(super) me: ReplicaId,
     pub(super) store: LogStore,
@@ -40,7 +39,7 @@ pub(super) struct Parts {
     pub(super) node: Arc<Node>,
     pub(super) seed: u64,
     pub(super) health: Arc<Health>,
-    /// The applier of a replica that rests. Held while a core is shut down or started.
+    /// The applier, parked while the replica hibernates. The lock is held while a core shuts down or starts.
     pub(super) parked: tokio::sync::Mutex<Option<Box<Applier>>>,
 }
 
@@ -51,25 +50,25 @@ pub(super) struct Core {
     state: RwLock<State>,
 
     is_used: AtomicBool,
-    /// Whether the applier is parked, for looks at thousands of replicas.
+    /// Whether the applier is parked. This is an atomic so that polling thousands of replicas is cheap.
     is_resting: AtomicBool,
 }
 
 enum State {
     Awake(Arc<Raft>),
-    /// Also while a core is shut down or started, and for good if the replica was stopped at rest.
+    /// The core is hibernating, shutting down or starting. A replica that is stopped while hibernating stays in this state.
     Resting(Box<Metrics>),
 }
 
-/// The term in which `me` leads, if it does.
+/// Returns the current term if `me` is the leader.
 pub(super) fn led_term(metrics: &Metrics, me: ReplicaId) -> Option<Term> {
-    // A restarted core still has the vote that it was elected with, but does not lead.
+    // A restarted core still has the vote that elected it, but is no longer the leader.
     let leader = &metrics.vote.leader_id;
     let leads = metrics.state.is_leader() && metrics.vote.committed && leader.voted_for == me;
     leads.then_some(Term(leader.term))
 }
 
-/// Whether a core has nothing left to do.
+/// Returns whether a core has no pending work.
 fn is_settled(metrics: &Metrics) -> bool {
     let applied = metrics.last_applied;
     let is_done = match &metrics.replication {
@@ -84,7 +83,7 @@ fn is_settled(metrics: &Metrics) -> bool {
     is_done && metrics.running_state.is_ok()
 }
 
-/// What a leader's followers hold. Nothing if its whole log is purged: openraft then sends snapshots, not probes.
+/// Returns the last log id that each follower is known to have. The result is empty if the leader's whole log is purged, because openraft then sends snapshots instead of probes.
 fn held_by_followers(metrics: &Metrics) -> BTreeMap<ReplicaId, RaftLogId> {
     let all = metrics.replication.iter().flatten();
     let probed = all.filter(|(replica, held)| **replica != metrics.id && **held > metrics.purged);
@@ -95,29 +94,31 @@ impl Parts {
     async fn start(&self, applier: Applier, restores_leader: bool) -> Result<Raft, Stopped> {
         let settings = raft_config(self.store.id(), restores_leader).validate().expect("the settings are constants");
         let store = self.store.with_applied(applier.last());
-        // Boxed, so that no caller's future has its size.
+        // Box the future so that its size does not inflate the callers' futures.
         let core = Box::pin(Raft::new(self.me, Arc::new(settings), self.network.clone(), store, applier));
         Runtime::scope(self.seed, Arc::clone(&self.health).watch(core)).await
     }
 
-    /// Starts a core, and waits until it is where the last one was.
+    /// Starts a core and waits until it reaches the state of the previous core.
     async fn resume(&self, applier: Applier, before: &Metrics) -> Result<Raft, Stopped> {
         let held = held_by_followers(before);
         let waits = !held.is_empty();
         self.network.set_known(held);
+
         let raft = self.start(applier, led_term(before, self.me).is_some()).await?;
         let started = tokio::time::Instant::now();
-        // The core answers after it has published its first metrics.
+        // The core only handles this request after it has published its first metrics.
         raft.with_raft_state(|_| ()).await?;
         if !before.state.is_leader() && started.elapsed().is_zero() {
-            // It neither stands nor votes in the instant of its start, which lasts on a coarse or simulated clock.
+            // A core neither campaigns nor votes at the exact instant it started. On a coarse or simulated clock that instant can persist, so wait for the clock to advance.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+
         if waits {
             let is_there = |now: &Metrics| now.replication.is_none() || now.replication == before.replication;
-            drop(raft.wait(Some(PROGRESS_PATIENCE)).metrics(is_there, "knows its followers").await);
+            drop(raft.wait(Some(PROGRESS_PATIENCE)).metrics(is_there, "follower progress is restored").await);
         }
-        // Before any caller can have it stand in another term.
+        // Clear the saved follower progress before any caller can start an election in a new term.
         self.network.set_known(BTreeMap::new());
         Ok(raft)
     }
@@ -135,7 +136,7 @@ impl Core {
         Ok(Arc::new(Self { parts, seed, health, state, is_used: true.into(), is_resting: false.into() }))
     }
 
-    /// Looks at the metrics, and wakes nothing. `look` takes no lock.
+    /// Reads the metrics without waking the core. `look` must not take a lock.
     pub(super) fn metrics<T>(&self, look: impl FnOnce(&Metrics) -> T) -> T {
         match &*self.state.read() {
             State::Awake(raft) => look(&raft.metrics().borrow_watched()),
@@ -143,7 +144,7 @@ impl Core {
         }
     }
 
-    /// Whether no task of a core has panicked.
+    /// Returns `true` if none of the core's tasks has panicked.
     pub(super) fn is_whole(&self) -> bool {
         self.health.is_whole()
     }
@@ -152,7 +153,7 @@ impl Core {
         self.is_resting.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the core was asked for since the last call.
+    /// Returns whether the core was used since the last call.
     pub(super) fn take_used(&self) -> bool {
         self.is_used.swap(false, Ordering::Relaxed)
     }
@@ -164,19 +165,19 @@ impl Core {
         }
     }
 
-    /// Returns the core, and wakes it if it rests. It stays awake while the caller holds it.
+    /// Returns the core, waking it if it is hibernating. The core stays awake while the caller holds the reference.
     pub(super) async fn awake(self: &Arc<Self>) -> Result<Arc<Raft>, Stopped> {
         self.is_used.store(true, Ordering::Relaxed);
         if let Some(raft) = self.if_awake() {
             return Ok(raft);
         }
-        // In a task of its own: a caller that stops waiting must not leave half a core.
+        // Wake the core in a separate task, so that a canceled caller cannot leave it partially started.
         let this = Arc::clone(self);
         let wake = async move { Runtime::scope(this.seed, this.wake()).await };
         tokio::spawn(Arc::clone(&self.health).guard(wake)).await.unwrap_or(Err(Fatal::Stopped))
     }
 
-    /// Runs `work` on the core, with the group's own randomness.
+    /// Runs `work` on the core, using the group's seeded random number generator.
     pub(super) async fn run<T, F>(self: &Arc<Self>, work: impl FnOnce(Arc<Raft>) -> F) -> Result<T, Stopped>
     where
         F: Future<Output = Result<T, Stopped>>,
@@ -191,6 +192,7 @@ impl Core {
         if let Some(raft) = self.if_awake() {
             return Ok(raft);
         }
+
         self.is_resting.store(false, Ordering::Relaxed);
         let applier = parked.take().ok_or(Fatal::Stopped)?;
         parts.node.awake.wakes(parts.store.id());
@@ -200,16 +202,18 @@ impl Core {
         Ok(raft)
     }
 
-    /// Shuts the core down if it is settled, and was not asked for since [`Core::take_used`]. Returns whether it did.
+    /// Shuts the core down if it has no pending work and has not been used since [`Core::take_used`]. Returns whether the replica is now hibernating.
     pub(super) async fn rest(&self, parts: &Parts) -> bool {
         let mut parked = parts.parked.lock().await;
         let Some((raft, before)) = self.take_if_settled() else { return false };
-        // The core gets this after all that callers have sent it, which its metrics may not show yet.
+
+        // The metrics may not reflect messages that are still queued. The core handles this request after all of those messages.
         let now = raft.with_raft_state(|state| (state.vote_ref().leader_id, state.log_ids.last().map(|id| id.index())));
         if now.await != Ok((before.vote.leader_id, before.last_log_index)) {
             *self.state.write() = State::Awake(raft);
             return false;
         }
+
         match Runtime::scope(self.seed, Self::shut_down(parts, raft, before)).await {
             Ok((applier, metrics)) => {
                 (*parked, *self.state.write()) = (Some(Box::new(applier)), State::Resting(Box::new(metrics)))
@@ -224,7 +228,7 @@ impl Core {
     fn take_if_settled(&self) -> Option<(Arc<Raft>, Metrics)> {
         let mut state = self.state.write();
         let State::Awake(raft) = &*state else { return None };
-        // Callers get the core under this lock only.
+        // Callers can only obtain the core under this lock, so no new reference can appear after this check.
         if Arc::strong_count(raft) > 1 || self.is_used.load(Ordering::Relaxed) || !self.is_whole() {
             return None;
         }
@@ -233,7 +237,7 @@ impl Core {
         Some((raft, metrics))
     }
 
-    /// Returns the applier, and the metrics that stand for the core from now on.
+    /// Shuts the core down. Returns the applier and the metrics to report while the replica hibernates.
     async fn shut_down(parts: &Parts, raft: Arc<Raft>, before: Metrics) -> Result<(Applier, Metrics), Stopped> {
         let returned = raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.when_dropped()))).await?;
         drop(raft.shutdown().await);
@@ -241,11 +245,13 @@ impl Core {
         if last.running_state != Err(Fatal::Stopped) {
             return Err(last.running_state.err().unwrap_or(Fatal::Panicked));
         }
+
         drop(raft);
         let applier = returned.await.map_err(|_| Fatal::Stopped)?;
-        // The next core takes all of the log for flushed.
+        // The next core assumes that the whole log is flushed.
         parts.store.await_flushed().await.map_err(|_| Fatal::Stopped)?;
-        // A late answer may have told the core of a later term, or elected it. It then wakes as after a restart.
+
+        // A late response may have moved the core to a later term or elected it. In that case it wakes as a follower, as it would after a restart.
         let leads = before.state.is_leader() && last.current_term == before.current_term && last.vote == before.vote;
         let (state, replication) =
             if leads { (ServerState::Leader, before.replication) } else { (ServerState::Follower, None) };
@@ -254,7 +260,7 @@ impl Core {
     }
 
     fn failed(&self, parts: &Parts, error: &Stopped) {
-        tracing::error!(partition = %parts.store.id(), %error, "a replica could not rest, or wake");
+        tracing::error!(partition = %parts.store.id(), %error, "failed to hibernate or wake a replica");
         self.end_at_rest();
     }
 
@@ -264,7 +270,7 @@ impl Core {
         }
     }
 
-    /// Has the applier [capture a checkpoint](Applier::checkpoint). That neither wakes the core nor keeps it awake.
+    /// Asks the applier to [capture a checkpoint](Applier::checkpoint), without waking the core or keeping it awake.
     pub(super) async fn checkpoint(&self, parts: &Parts) {
         let raft = match &mut *parts.parked.lock().await {
             Some(applier) => return applier.checkpoint(),
@@ -275,11 +281,11 @@ impl Core {
             applier.checkpoint();
             Box::pin(std::future::ready(()))
         });
-        // A stopped core has nothing left to describe: its log is recovered at the next start.
+        // A stopped core needs no checkpoint, because its log is recovered at the next start.
         drop(Runtime::scope(self.seed, checkpoint).await);
     }
 
-    /// Shuts the core down for good.
+    /// Shuts the core down permanently.
     pub(super) async fn stop(&self, parts: &Parts) {
         let mut parked = parts.parked.lock().await;
         *parked = None;

@@ -1,4 +1,4 @@
-//! Logs when writes begin to be refused because the disk is full, and when that is over.
+//! Logs when the broker starts rejecting writes because the disk is full, and when it recovers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tokio::time::Instant;
 use crate::ids::PartitionId;
 use crate::sync::Mutex;
 
-/// Refusals are over after this long without one: a small write may fit between two large ones that do not.
+/// The disk counts as recovered after this long without a rejected write. One successful write is not enough, because a small write may fit between two large ones that do not.
 const OVER_AFTER: Duration = Duration::from_secs(5);
 
-/// Whether writes are refused because the disk is full.
+/// Tracks whether writes are being rejected because the disk is full.
 #[derive(Debug, Default)]
 pub struct DiskFull {
-    /// Whether `refusals` is set: asked at each write, without the lock.
+    /// Whether `refusals` is set. Every write reads this flag without taking the lock.
     is_short: AtomicBool,
     refusals: Mutex<Option<Refusals>>,
 }
@@ -24,12 +24,12 @@ struct Refusals {
     first: Instant,
     last: Instant,
     count: u64,
-    /// Whether a write has found space since the last refusal.
+    /// Whether a write has succeeded in reserving space since the last rejection.
     goes_on: bool,
 }
 
 impl DiskFull {
-    /// Notes that a write to a partition was refused.
+    /// Records that a write to a partition was rejected for lack of space.
     pub fn refused(&self, partition: PartitionId) {
         let now = Instant::now();
         let begins = {
@@ -43,12 +43,12 @@ impl DiskFull {
         if begins {
             tracing::warn!(
                 %partition,
-                "the disk is full: writes are refused until there is room again; what is stored can be read, and retention goes on"
+                "the disk is full: writes are rejected until space is freed; reads and retention continue"
             );
         }
     }
 
-    /// Notes that a write has found space.
+    /// Records that a write succeeded in reserving space.
     pub fn granted(&self) {
         if self.is_short.load(Ordering::Relaxed)
             && let Some(known) = self.refusals.lock().as_mut()
@@ -57,7 +57,7 @@ impl DiskFull {
         }
     }
 
-    /// Logs once that writes go on after refusals, and returns whether it did. To be called regularly.
+    /// Logs once that the disk has recovered, and returns whether this call logged it. Must be called periodically.
     pub fn look(&self) -> bool {
         if !self.is_short.load(Ordering::Relaxed) {
             return false;
@@ -72,7 +72,7 @@ impl DiskFull {
         tracing::info!(
             refused = count,
             seconds = (last - first).as_secs(),
-            "there is room on the disk again: writes go on"
+            "disk space is available again: writes have resumed"
         );
         true
     }
@@ -86,16 +86,16 @@ mod tests {
     async fn it_is_over_when_writes_find_room_and_none_was_refused_for_a_while() {
         let room = DiskFull::default();
         room.granted();
-        assert!(!room.look(), "nothing has begun");
+        assert!(!room.look(), "no write has been rejected yet");
         room.refused(PartitionId::CONTROLLER);
         tokio::time::advance(OVER_AFTER).await;
-        assert!(!room.look(), "no write was tried again");
+        assert!(!room.look(), "no write has succeeded since the rejection");
         room.granted();
         room.refused(PartitionId::CONTROLLER);
         room.granted();
-        assert!(!room.look(), "one was refused just now");
+        assert!(!room.look(), "a write was just rejected");
         tokio::time::advance(OVER_AFTER).await;
         assert!(room.look());
-        assert!(!room.look(), "once");
+        assert!(!room.look(), "recovery should be reported only once");
     }
 }

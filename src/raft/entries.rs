@@ -1,4 +1,4 @@
-//! Translates between openraft's entries and the log's.
+//! Converts between openraft entries and log entries.
 
 use std::io;
 
@@ -14,14 +14,14 @@ pub(super) fn header(batch: &[u8]) -> io::Result<BatchHeader> {
     BatchHeader::parse(batch).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// Checks that a batch has the offset here that its leader gave it: equal index means equal offset on every replica.
+/// Checks that a replicated batch gets the same offset on this replica as on the leader. An index must map to the same offset on every replica.
 pub(super) fn check_offset(entry: &RaftEntry, next_offset: Offset) -> io::Result<()> {
     let EntryPayload::Normal(Command::Replicated(batch)) = &entry.payload else { return Ok(()) };
     let header = header(batch)?;
     let term = **entry.log_id.committed_leader_id();
     if header.base_offset != next_offset.0 || u64::try_from(header.leader_epoch) != Ok(term) {
         let text = format!(
-            "entry {} comes from its leader with offset {} and epoch {}, and would have offset {next_offset} here",
+            "entry {} has offset {} and epoch {} on the leader, but would have offset {next_offset} on this replica",
             log_id(&entry.log_id),
             header.base_offset,
             header.leader_epoch,
@@ -31,7 +31,7 @@ pub(super) fn check_offset(entry: &RaftEntry, next_offset: Offset) -> io::Result
     Ok(())
 }
 
-/// Returns the entry as it is stored at `next_offset`.
+/// Converts an openraft entry to the log entry to store at `next_offset`.
 pub(super) fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<NewEntry> {
     let id = log_id(&entry.log_id);
     let body = match entry.payload {
@@ -47,7 +47,7 @@ pub(super) fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<New
             Placed::Machine(command) => raft_body(RaftEntryKind::Command, command),
         },
         EntryPayload::Normal(Command::Stored(_)) => {
-            return Err(io::Error::other("an entry read for applying is never appended"));
+            return Err(io::Error::other("cannot append an entry that was read back for applying"));
         }
     };
     Ok(NewEntry { id, body })
@@ -69,7 +69,7 @@ pub(super) fn entry(id: LogId, payload: EntryPayload<Command, ReplicaId, ()>) ->
     RaftEntry { log_id: raft_log_id(id), payload }
 }
 
-/// Returns an entry as the applier sees it: the header, and the body of Raft's own entries.
+/// Converts an entry summary to the form that the applier uses: the batch header, plus the body for Raft-internal entries.
 pub(super) fn summary_entry(summary: EntrySummary) -> io::Result<RaftEntry> {
     let id = summary.id;
     let payload = match &summary.raft_body {
@@ -93,7 +93,7 @@ pub(super) fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
         Body::Raft { kind: RaftEntryKind::Membership, body } => EntryPayload::Membership(decode_membership(&body)?),
         Body::Raft { kind: RaftEntryKind::Command, body } => EntryPayload::Normal(Command::Machine(body)),
         Body::Raft { kind: RaftEntryKind::Lost, .. } => {
-            return Err(io::Error::other(format!("entry {} was lost: nobody knows what to send", stored.id)));
+            return Err(io::Error::other(format!("entry {} was lost and cannot be replicated", stored.id)));
         }
     };
     Ok(entry(stored.id, payload))

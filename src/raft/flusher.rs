@@ -1,18 +1,12 @@
-//! Group commit: turns "appended" into "durable", for every group of the broker.
+//! Group commit: makes appended entries durable for all of the broker's Raft groups.
 //!
-//! A log with unsynced entries is queued once to the disk's flush lane. A flush syncs all that was written before it,
-//! and acknowledges only what was captured before its first sync began (`acked-is-flushed`). What arrives during a
-//! flush goes with the next one, without a timer. With page-cache durability appends are acknowledged at once, and
-//! synced when enough bytes or time have passed. Only the append that reaches the topic's `flush.messages` waits.
+//! A log with unsynced entries is queued once on the disk's flush lane. A flush syncs everything written before it, and acknowledges only the appends captured before its first sync began (`acked-is-flushed`). Appends that arrive during a flush are covered by the next flush, without a timer. With page-cache durability, appends are acknowledged immediately and synced once a size or time threshold is reached. Only the append that reaches the topic's `flush.messages` waits for the sync.
 //!
-//! A log with few unsynced bytes is queued for the write-ahead log instead (`small_flushes`). Either way it has one
-//! flush at a time.
+//! A log with few unsynced bytes is queued for the write-ahead log instead (`small_flushes`). In both cases, a log has at most one flush in progress.
 //!
-//! A failed flush is final (the kernel reports a lost page once and then forgets it): nothing is acknowledged any more
-//! and the fatal hook ends the process.
+//! A failed flush is never retried, because the kernel reports a lost page only once. The flusher stops acknowledging appends, and the fatal hook terminates the process.
 //!
-//! The caller awaits [`Flusher::end`] before it removes a log's files or opens them anew: a flush that does not find
-//! them would look like a failed disk.
+//! Callers must await [`Flusher::end`] before removing or reopening a log's files. Otherwise a flush could find the files missing and treat that as a disk failure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -36,43 +30,43 @@ use crate::sync::Mutex;
 /// Called once per completed append, with the outcome of the sync that covers it.
 pub type Flushed = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Why the process must end. Its exit code is 74 (`EX_IOERR`).
+/// A fatal storage error. The process exits with code 74 (`EX_IOERR`).
 #[derive(Clone, Debug)]
 pub struct Fatal {
-    /// What failed, for the log and the operator.
+    /// A description of the failure, which is logged for the operator.
     pub reason: String,
 }
 
-/// Ends the process (production) or the simulated host. Called at most once per broker.
+/// Terminates the process, or the simulated host in a simulation. Called at most once per broker.
 pub type FatalHook = Arc<dyn Fn(Fatal) + Send + Sync>;
 
-/// Unsynced bytes that a page-cache log may gather before it is flushed in the background.
+/// The maximum number of unsynced bytes that a log with page-cache durability accumulates before a background flush.
 pub const PAGE_CACHE_DIRTY_BYTES_MAX: u64 = 64 << 20;
 
-/// A `flush.ms` of this or more needs no timer: the housekeeping has every log flushed about as often.
+/// A `flush.ms` of at least this value needs no timer, because housekeeping flushes every log at about this interval.
 const FLUSHED_ANYWAY: Duration = Duration::from_secs(30);
 
-/// Flush rounds that one job runs before it goes to the back of the queue, so that a busy log cannot hold a thread.
+/// The number of flushes that one job runs before it requeues itself, so that a busy log cannot monopolize a thread.
 const ROUNDS_PER_JOB: u32 = 4;
 
-/// The broker's flusher: shared by all its groups.
+/// The flusher shared by all of a broker's Raft groups.
 pub struct Flusher {
     disk: Arc<dyn Disk>,
     dead: AtomicBool,
     fatal: FatalHook,
     metrics: Arc<Metrics>,
-    /// Not set if the data directory has no write-ahead log.
+    /// The queue of flushes that go through the write-ahead log. Unset if the data directory has no write-ahead log.
     small: OnceLock<Arc<SmallFlushes<LogFlusher>>>,
     /// The open logs, by partition.
     logs: Mutex<BTreeMap<PartitionId, Weak<LogFlusher>>>,
-    /// Bytes applied since their groups' last checkpoints, over the whole broker: what a restart would read back.
+    /// The broker-wide count of bytes applied since each group's last checkpoint. A restart would replay this many bytes.
     pub replay_bytes: Arc<AtomicU64>,
-    /// Whether the disk has space left.
+    /// Tracks whether the disk is full.
     pub room: DiskFull,
 }
 
 impl Flusher {
-    /// A flusher over a disk. `fatal` is called when a sync fails.
+    /// Creates a flusher for `disk`. `fatal` is called when a sync fails.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, metrics: Arc<Metrics>, fatal: FatalHook) -> Arc<Self> {
         let (logs, replay_bytes, room) = (Mutex::default(), Arc::default(), DiskFull::default());
@@ -88,7 +82,7 @@ impl Flusher {
         })
     }
 
-    /// Has a failure of the journal end the process, too.
+    /// Makes a journal failure fatal to the process, like a failed log sync.
     #[must_use]
     pub fn watch(self: Arc<Self>, journal: &Journal) -> Arc<Self> {
         let dies = Arc::clone(&self);
@@ -96,7 +90,7 @@ impl Flusher {
         self
     }
 
-    /// Has small flushes go through the write-ahead log. To be called once, before any log is opened.
+    /// Routes small flushes through the write-ahead log. Must be called once, before any log is opened.
     pub fn use_wal(self: &Arc<Self>, wal: Wal) {
         let this = Arc::downgrade(self);
         let die = Box::new(move |reason| {
@@ -107,52 +101,50 @@ impl Flusher {
         self.small.get_or_init(|| SmallFlushes::new(wal, Arc::clone(&self.disk), Arc::clone(&self.metrics), die));
     }
 
-    /// The write-ahead log, if there is one.
+    /// Returns the write-ahead log, if there is one.
     pub(crate) fn wal(&self) -> Option<&Wal> {
         self.small.get().map(|small| small.wal())
     }
 
-    /// To be called each second: an idle broker then has all in its segments, and removed ones free their space.
+    /// Runs write-ahead log maintenance: drains the WAL into the segments if the broker is idle, and releases the space of removed segments. Must be called every second.
     pub fn tidy_wal(&self) {
         if let Some(small) = self.small.get() {
             small.tidy();
         }
     }
 
-    /// See [`Wal::close`]. Blocks.
+    /// Closes the write-ahead log, if there is one. Blocks.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the errors of [`Wal::close`].
     pub fn close_wal(&self) -> io::Result<()> {
         self.small.get().map_or(Ok(()), |small| small.close())
     }
 
-    /// Whether a sync has failed: no read and no write may be answered any more.
+    /// Returns whether a sync has failed, after which the broker must not serve any reads or writes.
     #[must_use]
     pub fn is_dead(&self) -> bool {
         self.dead.load(Ordering::Acquire)
     }
 
-    /// Stops all acknowledgements and ends the process, once.
+    /// Stops all acknowledgments and calls the fatal hook. Only the first call has an effect.
     pub fn die(&self, reason: String) {
         if !self.dead.swap(true, Ordering::AcqRel) {
             (self.fatal)(Fatal { reason });
         }
     }
 
-    /// Ends a log's flushes: on return none is under way, and none begins any more. Unflushed appends get an error.
-    /// The write-ahead log has no record of it any more, unless the flusher [is dead](Flusher::is_dead).
+    /// Stops flushing a log. On return, no flush is in progress, none will start, and unflushed appends have failed. The write-ahead log no longer has any records for the log, unless the flusher [has failed](Flusher::is_dead).
     pub async fn end(&self, id: PartitionId) {
         self.end_flushes(id).await;
         if let Some(small) = self.small.get()
             && let Err(error) = small.forget(id).await
         {
-            self.die(format!("drain the write-ahead log: {error}"));
+            self.die(format!("failed to drain the write-ahead log: {error}"));
         }
     }
 
-    /// As [`Flusher::end`], for a partition of a deleted topic. Its log is never opened again, so the write-ahead log is
-    /// not drained, which would sync the segments of all other partitions.
+    /// Like [`Flusher::end`], but for a partition of a deleted topic. The log is never reopened, so this skips draining the write-ahead log, which would sync the segments of all other partitions.
     pub async fn end_deleted(&self, id: PartitionId) {
         self.end_flushes(id).await;
         if let Some(wal) = self.wal() {
@@ -172,32 +164,31 @@ impl Flusher {
     }
 }
 
-/// Which of the appends captured before a flush are durable after it.
+/// The appends that a completed flush has made durable, out of those captured before it started.
 enum Covered {
-    /// All that the log still holds. Truncated ones may be acknowledged, too: their leader is deposed, and a newer
-    /// leader gets acknowledgements only for what it has sent itself.
+    /// All captured appends that are still in the log. Truncated appends may safely be acknowledged too, because their leader is deposed and a newer leader only receives acknowledgments for entries that it sent itself.
     All,
-    /// Only those up to this entry.
+    /// Only the appends up to this index.
     UpTo(Option<RaftIndex>),
 }
 
-/// Appends that wait to be durable, each with its last entry.
+/// Appends that are waiting for a sync, each with the index of its last entry.
 type Waiting = VecDeque<(RaftIndex, Flushed)>;
 
 #[derive(Default)]
 struct Queue {
     pending: Waiting,
-    /// Set while a job of this log is queued or running: at most one.
+    /// Set while a flush job for this log is queued or running. There is at most one such job.
     running: bool,
-    /// Set while that job flushes.
+    /// Set while the log's flush job is performing a flush.
     flushing: bool,
-    /// Set when the log is closed: nothing is flushed any more.
+    /// Set when the log is closed, after which no flush starts.
     ended: bool,
-    /// Dropped when the flush that is under way has ended: [`Flusher::end`] waits for that.
+    /// Senders that are dropped when the current flush finishes, which wakes [`Flusher::end`].
     flush_waiters: Vec<oneshot::Sender<()>>,
     /// Set while the running flush has callbacks to complete.
     awaited: bool,
-    /// Set when a flush is wanted although no append waits for it.
+    /// Set when a flush is requested even though no append is waiting for it.
     wanted: bool,
     dirty_bytes: u64,
     dirty_records: u64,
@@ -207,7 +198,7 @@ struct Queue {
     timed: bool,
 }
 
-/// One log, and its appends that are not durable yet.
+/// The flush state of one log, including its appends that are not yet durable.
 pub struct LogFlusher {
     flusher: Arc<Flusher>,
     log: Arc<Log>,
@@ -231,14 +222,13 @@ impl LogFlusher {
         this
     }
 
-    /// Sets the topic's `flush.messages` and `flush.ms`, for page-cache durability. The append that makes `records`
-    /// unsynced records waits for its sync; others are synced `ms` milliseconds later.
+    /// Sets the topic's `flush.messages` and `flush.ms`, which apply under page-cache durability. The append that brings the unsynced record count to `records` waits for a sync. Other appends are synced after `ms` milliseconds.
     pub fn set_intervals(&self, records: u64, ms: u64) {
         self.flush_records.store(records, Ordering::Relaxed);
         self.flush_ms.store(ms, Ordering::Relaxed);
     }
 
-    /// Changes the durability of appends from now on.
+    /// Switches between page-cache and fsync durability for subsequent appends.
     pub fn set_page_cache(&self, page_cache: bool) {
         self.page_cache.store(page_cache, Ordering::Relaxed);
         self.log.allow_small_flushes(self.small_flushes().is_some(), self.flaws);
@@ -248,14 +238,13 @@ impl LogFlusher {
         self.flusher.small.get().filter(|_| !self.is_page_cache())
     }
 
-    /// Whether appends are acknowledged before they are synced.
+    /// Returns whether appends are acknowledged before they are synced.
     #[must_use]
     pub fn is_page_cache(&self) -> bool {
         self.page_cache.load(Ordering::Relaxed)
     }
 
-    /// Takes an append of `records` in `bytes` bytes up to `last`, and calls `done` when it is durable. With page-cache
-    /// durability it calls `done` at once, unless `must_sync` is set (memberships, blanks, commands).
+    /// Registers an append that ends at index `last`, and calls `done` when it is durable. With page-cache durability, `done` is called immediately unless `must_sync` is set, as it is for membership, blank and command entries.
     pub fn appended(self: &Arc<Self>, last: RaftIndex, (records, bytes): (u64, u64), must_sync: bool, done: Flushed) {
         if self.flusher.is_dead() {
             return done(Err(dead()));
@@ -265,6 +254,7 @@ impl LogFlusher {
             drop(queue);
             return done(Err(ended()));
         }
+
         queue.dirty_bytes += bytes;
         queue.dirty_records += records;
         if self.flaws.has(Flaw::AckBeforeSync) {
@@ -272,13 +262,15 @@ impl LogFlusher {
             self.start(queue);
             return done(Ok(()));
         }
-        // Raft takes a completion for all entries before it, too: an unsynced append must not overtake one that waits.
+
+        // Raft treats a completion as covering all earlier entries, so an unsynced append must not be acknowledged ahead of one that is waiting for a sync.
         let overtakes = queue.awaited || !queue.pending.is_empty();
         let is_full = queue.dirty_records >= self.flush_records.load(Ordering::Relaxed);
         if must_sync || overtakes || is_full || !self.is_page_cache() {
             queue.pending.push_back((last, done));
             return self.start(queue);
         }
+
         queue.unsynced_ack = Some(last);
         queue.wanted |= queue.dirty_bytes >= PAGE_CACHE_DIRTY_BYTES_MAX;
         if queue.wanted {
@@ -289,10 +281,10 @@ impl LogFlusher {
         done(Ok(()));
     }
 
-    /// Waits until every append that awaits a sync is durable. Returns at once if there is none.
+    /// Waits until all appends that are waiting for a sync are durable. Returns immediately if there are none.
     ///
     /// # Errors
-    /// As for an append.
+    /// Fails if the log is closed or a sync has failed.
     pub async fn await_pending(self: &Arc<Self>) -> io::Result<()> {
         let last = self.log.state().last.map_or(RaftIndex(0), |last| last.index);
         let (tell, told) = oneshot::channel();
@@ -310,13 +302,13 @@ impl LogFlusher {
         told.await.unwrap_or_else(|_| Err(ended()))
     }
 
-    /// Returns whether everything that was acknowledged from the page cache is synced. If not, it is soon.
+    /// Returns whether all appends acknowledged from the page cache are synced. If they are not, schedules a flush.
     #[must_use]
     pub fn has_synced_acks(self: &Arc<Self>) -> bool {
         let acked = self.lock().unsynced_ack;
         let state = self.log.state();
         let index = |id: Option<LogId>| id.map(|id| id.index);
-        // What was truncated since needs no sync.
+        // Entries that have since been truncated need no sync.
         let is_synced = acked.min(index(state.last)) <= index(state.flushed);
         if !is_synced {
             self.flush_soon();
@@ -324,7 +316,7 @@ impl LogFlusher {
         is_synced
     }
 
-    /// Flushes unsynced entries that no append waits for, in the background (page-cache logs).
+    /// Schedules a background flush of unsynced entries that no append is waiting for. Used with page-cache durability.
     pub fn flush_soon(self: &Arc<Self>) {
         let mut queue = self.lock();
         if queue.dirty_bytes > 0 && !queue.ended && !self.flusher.is_dead() {
@@ -333,8 +325,7 @@ impl LogFlusher {
         }
     }
 
-    /// Starts a timer for the topic's `flush.ms`, after which what was acknowledged from the page cache is synced. One
-    /// timer is enough: its flush takes all that is unsynced.
+    /// Starts a `flush.ms` timer that syncs the appends acknowledged from the page cache. One timer per log is enough, because its flush covers all unsynced entries.
     fn flush_in_time(self: &Arc<Self>, mut queue: crate::sync::MutexGuard<'_, Queue>) {
         let after = Duration::from_millis(self.flush_ms.load(Ordering::Relaxed));
         if after >= FLUSHED_ANYWAY || std::mem::replace(&mut queue.timed, true) {
@@ -364,12 +355,12 @@ impl LogFlusher {
         self.schedule();
     }
 
-    /// The queue for the write-ahead log, if the next flush may be small.
+    /// Returns the write-ahead log's queue if the next flush is small enough to use it.
     fn queue_if_small(&self) -> Option<&Arc<SmallFlushes<Self>>> {
         self.small_flushes().filter(|_| self.lock().dirty_bytes <= SMALL_FLUSH_BYTES)
     }
 
-    /// Queues the next flush. `running` is set.
+    /// Queues the next flush. The caller must have set `running`.
     fn schedule(self: &Arc<Self>) {
         let this = Arc::clone(self);
         match self.queue_if_small() {
@@ -390,7 +381,7 @@ impl LogFlusher {
         self.schedule();
     }
 
-    /// Syncs the log's own files, and ends the flush. Returns whether there is more to do.
+    /// Syncs the log's segment files and completes the flush. Returns whether another flush is needed.
     fn sync(&self, flush: Flush<Waiting>) -> bool {
         let began = Instant::now();
         let outcome = flush.plan.run();
@@ -398,30 +389,32 @@ impl LogFlusher {
         self.finish(flush, outcome)
     }
 
-    /// Ends a flush. Returns whether there is more to do.
+    /// Completes a flush. Returns whether another flush is needed.
     fn finish(&self, Flush { plan, bytes, waiting }: Flush<Waiting>, outcome: io::Result<()>) -> bool {
         let upto = plan.upto();
         let flushed = outcome.and_then(|()| self.log.end_flush(plan).map_err(io::Error::other));
-        // Less than planned if the log was truncated meanwhile: the entries that stand there now may not be durable.
+        // The flush covers less than planned if the log was truncated in the meantime, because the entries that replaced the truncated ones may not be durable.
         let covered = |flushed: Option<LogId>| {
             if flushed >= Some(upto) { Covered::All } else { Covered::UpTo(flushed.map(|id| id.index)) }
         };
         self.acknowledge(waiting, flushed.map(covered), bytes)
     }
 
-    /// Tells appends the outcome of their flush. Returns whether there is more to do.
+    /// Reports the outcome of a flush to the waiting appends. Returns whether another flush is needed.
     fn acknowledge(&self, captured: Waiting, outcome: io::Result<Covered>, dirty: u64) -> bool {
         let outcome = if self.flusher.is_dead() { Err(dead()) } else { outcome };
         let covered = match outcome {
             Ok(covered) => covered,
             Err(error) => return self.fail(captured, &error, dirty),
         };
+
         let is_covered = |index: RaftIndex| match covered {
             Covered::All => true,
             Covered::UpTo(end) => Some(index) <= end,
         };
         let (durable, late): (Waiting, Waiting) = captured.into_iter().partition(|(index, _)| is_covered(*index));
         durable.into_iter().for_each(|(_, done)| done(Ok(())));
+
         {
             let mut queue = self.lock();
             if !queue.ended {
@@ -434,7 +427,7 @@ impl LogFlusher {
         self.stop(late, ended)
     }
 
-    /// See [`Flusher::end`]. Does not wait for a job that has not begun: it will find nothing to do.
+    /// Implements [`Flusher::end`] for this log. Does not wait for a job that is only queued, because that job will find the log closed.
     async fn end(&self) {
         let (refused, told) = {
             let mut queue = self.lock();
@@ -448,17 +441,17 @@ impl LogFlusher {
         };
         refuse(refused, ended);
         if let Some(told) = told {
-            // The sender is only dropped, when the flush has ended.
+            // Nothing is sent on this channel. The sender is dropped when the flush finishes.
             drop(told.await);
         }
     }
 
     fn fail(&self, captured: Waiting, error: &io::Error, dirty: u64) -> bool {
-        self.flusher.die(format!("sync {} bytes of partition {}: {error}", dirty, self.log.id()));
+        self.flusher.die(format!("failed to sync {} bytes of partition {}: {error}", dirty, self.log.id()));
         self.stop(captured, || io::Error::new(error.kind(), error.to_string()))
     }
 
-    /// Ends the job, with an error for all appends that wait. Returns that there is nothing more to do.
+    /// Stops the flush job and fails all waiting appends. Always returns `false`, meaning that no further flush is needed.
     fn stop(&self, captured: Waiting, error: impl Fn() -> io::Error) -> bool {
         let (rest, told) = {
             let mut queue = self.lock();
@@ -475,7 +468,7 @@ impl DirtyLog for LogFlusher {
     type Waiting = Waiting;
 
     fn begin(self: &Arc<Self>) -> Option<Flush<Waiting>> {
-        // Before the plan: a later append is acknowledged by the next flush, whether this one covers it or not.
+        // Capture the waiting appends before planning the flush. A later append is acknowledged by the next flush, even if this one happens to cover it.
         let (waiting, bytes) = {
             let mut queue = self.lock();
             if queue.ended {
@@ -489,6 +482,7 @@ impl DirtyLog for LogFlusher {
             queue.awaited = !captured.is_empty();
             (captured, std::mem::take(&mut queue.dirty_bytes))
         };
+
         if let Some(plan) = self.log.begin_flush() {
             return Some(Flush { plan, bytes, waiting });
         }
@@ -519,7 +513,7 @@ fn refuse(waiting: impl IntoIterator<Item = (RaftIndex, Flushed)>, error: impl F
     waiting.into_iter().for_each(|(_, done)| done(Err(error())));
 }
 
-/// The log was closed before an append was flushed: nothing has failed.
+/// The log was closed before an append was flushed. This is not a storage failure.
 #[derive(Debug, thiserror::Error)]
 #[error("the log is closed")]
 struct Ended;
@@ -528,13 +522,13 @@ fn ended() -> io::Error {
     io::Error::other(Ended)
 }
 
-/// Whether an append was not flushed because its log was closed.
+/// Returns whether `error` means that the log was closed before the append was flushed.
 pub(super) fn is_ended(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<Ended>())
 }
 
 fn dead() -> io::Error {
-    io::Error::other("an earlier sync failed: nothing is durable any more")
+    io::Error::other("an earlier sync failed, so writes can no longer be made durable")
 }
 
 #[cfg(all(test, feature = "interleave"))]

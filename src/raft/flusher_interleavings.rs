@@ -1,4 +1,4 @@
-//! Tests the flusher with interleaved threads: what is acknowledged is durable (`acked-is-flushed`).
+//! Tests under thread interleavings that the flusher only acknowledges durable appends (`acked-is-flushed`).
 
 #![allow(clippy::unwrap_used)]
 
@@ -34,7 +34,7 @@ impl Appender {
         Self { flusher: LogFlusher::new(flusher, Arc::clone(&log), false, Flaws::NONE), log }
     }
 
-    /// Appends an entry as Raft does, and checks its acknowledgement.
+    /// Appends an entry as Raft does, and checks that it is durable when it is acknowledged.
     fn append(&self, term: u64, index: u64, told: &Arc<AtomicU64>) {
         let id = LogId { term: Term(term), index: RaftIndex(index) };
         let body = Body::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
@@ -43,7 +43,7 @@ impl Appender {
         let done = move |outcome: io::Result<()>| {
             outcome.unwrap();
             let flushed = log.state().flushed;
-            assert!(flushed >= Some(id), "acked-is-flushed: {id} is acknowledged, durable is {flushed:?}");
+            assert!(flushed >= Some(id), "acked-is-flushed: {id} was acknowledged, but the log is only flushed up to {flushed:?}");
             told.fetch_add(1, Ordering::Relaxed);
         };
         self.flusher.appended(id.index, (1, 61), false, Box::new(done));
@@ -81,7 +81,7 @@ fn interleaved_ends_leave_no_flush_behind_that_would_miss_the_files() {
         }
         let (id, disk) = (appender.log.id(), appender.log.disk());
         shuttle::future::block_on(appender.flusher.flusher.end(id));
-        assert_eq!(told.load(Ordering::Relaxed), 2, "no append waits any more");
+        assert_eq!(told.load(Ordering::Relaxed), 2, "all appends should have completed");
         // A later flush would not find the directory, which is fatal.
         disk.remove_dir_all(&crate::log::directory(id)).unwrap();
     };
@@ -93,7 +93,7 @@ fn interleaved_truncations_acknowledge_nothing_of_what_came_after() {
     let run = || {
         let (appender, told) = (Appender::new(), Arc::default());
         appender.append(1, 0, &told);
-        // This entry is truncated below: its acknowledgement says nothing any more.
+        // This entry is truncated below, so its acknowledgment is not checked for durability.
         let id = LogId { term: Term(1), index: RaftIndex(1) };
         let body = Body::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"taken back") };
         appender.log.append(&[NewEntry { id, body }]).unwrap();
@@ -117,7 +117,7 @@ fn open_log(disk: &MemDisk, journal: &Arc<Journal>, partition: i32) -> Arc<Log> 
     Arc::new(log)
 }
 
-/// Appends entries, and waits for the outcome of the last. `acked` counts the log's acknowledgements.
+/// Appends entries and waits for the outcome of the last one. `acked` counts the log's acknowledgments.
 fn append_in_order(appender: &Appender, indexes: std::ops::Range<u64>, acked: &Arc<AtomicU64>) {
     let mut last = None;
     for index in indexes {
@@ -127,12 +127,12 @@ fn append_in_order(appender: &Appender, indexes: std::ops::Range<u64>, acked: &A
         let (acked, (tell, told)) = (Arc::clone(acked), oneshot::channel::<()>());
         let done = move |outcome: io::Result<()>| {
             match outcome {
-                Ok(()) => assert_eq!(acked.fetch_add(1, Ordering::SeqCst), index, "acknowledgements are in order"),
+                Ok(()) => assert_eq!(acked.fetch_add(1, Ordering::SeqCst), index, "acknowledgments should be in order"),
                 Err(error) => assert!(is_ended(&error), "{error}"),
             }
             drop(tell);
         };
-        // One append counts as large, so that the log changes between the two ways.
+        // Report one append as large, so that the log switches between WAL flushes and segment syncs.
         let bytes = if index == 3 { SMALL_FLUSH_BYTES + 1 } else { 61 };
         appender.flusher.appended(id.index, (1, bytes), false, Box::new(done));
         last = Some(told);
@@ -140,7 +140,7 @@ fn append_in_order(appender: &Appender, indexes: std::ops::Range<u64>, acked: &A
     drop(last.map(shuttle::future::block_on));
 }
 
-/// Two logs write through files of one frame each, while the WAL is drained and one log ends. Then the power is cut.
+/// Writes two logs through WAL files that hold one frame each, while the WAL is drained and one log is closed. Then simulates a power loss.
 fn two_logs_through_the_wal() {
     let disk = MemDisk::with_defer(Arc::new(|_, job| drop(thread::spawn(job))));
     let (shared, watched): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), disk.clone());
@@ -169,15 +169,15 @@ fn two_logs_through_the_wal() {
     flusher.tidy_wal();
     shuttle::future::block_on(flusher.end(id));
     for writer in [first, second] {
-        writer.join().expect("it does not panic");
+        writer.join().expect("the writer should not panic");
     }
     assert_eq!(stayed.load(Ordering::SeqCst), 6);
 
     disk.set_merciless(true);
     let disk = disk.after_power_cut();
-    let journal = Journal::open(Arc::new(disk.clone())).expect("a whole journal");
+    let journal = Journal::open(Arc::new(disk.clone())).expect("the journal should be intact");
     let held = |partition| open_log(&disk, &journal, partition).state().last.map_or(0, |last| last.index.0 + 1);
-    assert!(held(1) >= ended.load(Ordering::SeqCst), "a log that has ended needs no replay");
+    assert!(held(1) >= ended.load(Ordering::SeqCst), "a closed log should not need a WAL replay");
     let replayed = crate::log::wal::replay(&disk, &journal, Flaws::NONE).expect("the disk works");
     assert!(replayed.damage.is_empty(), "{replayed:?}");
     assert_eq!(held(0), 6, "acked-is-flushed");
@@ -185,7 +185,7 @@ fn two_logs_through_the_wal() {
 
 #[test]
 fn interleaved_logs_that_share_the_wal_are_acknowledged_in_order_and_durable() {
-    // Fewer than `explore` makes: each ends with a recovery.
+    // Use fewer runs than `explore` does, because each run ends with a recovery.
     const RUNS: usize = 150;
     shuttle::check_random(two_logs_through_the_wal, RUNS);
     shuttle::check_pct(two_logs_through_the_wal, RUNS, 3);

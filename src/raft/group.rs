@@ -1,4 +1,4 @@
-//! One Raft group on this broker: start, lead, propose, checkpoint, stop.
+//! A Raft group on this broker: startup, leadership, proposals, checkpoints and shutdown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -29,16 +29,15 @@ use crate::log::disk::Lane;
 use crate::log::journal::Journal;
 use crate::log::{Checkpoint, Log};
 
-/// What a group is started with.
+/// The configuration and dependencies needed to start a Raft group.
 pub struct GroupConfig {
-    /// This replica: the voter's identity.
+    /// The id of the local replica, which is its Raft node id.
     pub me: ReplicaId,
-    /// The voters that found the group: an empty log begins with them. Ignored unless `me` is one of them: the leader
-    /// tells the voters to a replica that was added later, or has forgotten what it held.
+    /// The voters with which an empty log is bootstrapped. Ignored unless `me` is one of them: a replica that was added later or has lost its data learns the voters from the leader.
     pub initial_voters: BTreeSet<ReplicaId>,
-    /// The brokers that should lead the group, the preferred leader first. Only a preference.
+    /// The group's brokers in order of leader preference. The order is only a hint.
     pub order: Vec<BrokerId>,
-    /// This broker's place among the others.
+    /// The broker's node, which tracks its peers and their liveness.
     pub node: Arc<Node>,
     /// The group's log, already recovered.
     pub log: Arc<Log>,
@@ -48,43 +47,42 @@ pub struct GroupConfig {
     pub flusher: Arc<Flusher>,
     /// Whether appends are acknowledged before they are synced.
     pub page_cache: bool,
-    /// The machine, restored from `checkpoint`.
+    /// The state machine, restored from `checkpoint`.
     pub machine: Arc<dyn SharedMachine>,
     /// The recovered checkpoint.
     pub checkpoint: Option<Checkpoint>,
-    /// Told what is applied.
+    /// The observer to notify after entries are applied.
     pub observer: Arc<dyn Observer>,
-    /// What openraft is shown as the snapshot.
+    /// The policy that selects the checkpoint used as openraft's snapshot.
     pub snapshots: Snapshots,
-    /// The seed of the group's randomness.
+    /// The seed of the group's random number generator.
     pub seed: u64,
 }
 
-/// Why a group did not start.
+/// An error starting a Raft group.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The stored state cannot be used.
-    #[error("restore the group's state: {0}")]
+    #[error("failed to restore the Raft group's state: {0}")]
     Restore(#[from] io::Error),
-    /// The Raft core stopped; its storage failed.
-    #[error("start the Raft core: {0}")]
+    /// The Raft core stopped because its storage failed.
+    #[error("failed to start the Raft core: {0}")]
     Core(String),
-    /// Terms have run out of the Kafka leader epoch's range.
-    #[error("term {0} does not fit a Kafka leader epoch: this replica refuses to lead")]
+    /// The term exceeds the range of a Kafka leader epoch.
+    #[error("term {0} exceeds the maximum Kafka leader epoch, so this replica cannot become the leader")]
     TermTooHigh(Term),
 }
 
 /// Why a proposal was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Not stored: this replica does not lead the group in that term, or a [`Command::Conditional`] did not get its
-    /// place.
-    #[error("this replica does not lead the group")]
+    /// The command was not stored. Either this replica is not the leader in the given term, or a [`Command::Conditional`] did not land at its expected position.
+    #[error("this replica is not the leader of the group")]
     NotLeader,
-    /// The entry was appended, and whether it will be committed is unknown.
+    /// The entry was appended, but it is unknown whether it will be committed.
     #[error("leadership was lost before the entry was committed")]
     Unknown,
-    /// The group's core has stopped: its storage failed, or the broker stops. The entry may have been appended.
+    /// The Raft core has stopped because its storage failed or the broker is shutting down. The entry may have been appended.
     #[error("the group has stopped")]
     Stopped,
 }
@@ -92,13 +90,13 @@ pub enum ProposeError {
 /// A proposal that was committed and applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proposed {
-    /// The entry's identity.
+    /// The entry's log id.
     pub id: LogId,
-    /// The machine's answer.
+    /// The result of applying the entry.
     pub applied: Applied,
 }
 
-/// A caller's callback, which is called even if the core drops it.
+/// Wraps a proposer's callback to guarantee that it is called, even if the Raft core drops it.
 struct Promise<F: FnOnce(Result<Proposed, ProposeError>)>(Option<F>);
 
 impl<F: FnOnce(Result<Proposed, ProposeError>)> Promise<F> {
@@ -120,22 +118,22 @@ impl<F: FnOnce(Result<Proposed, ProposeError>)> Drop for Promise<F> {
 /// The members of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
-    /// The voters: two sets while they change.
+    /// The voters. There are two sets during joint consensus.
     pub voters: Vec<BTreeSet<ReplicaId>>,
-    /// The replicas that learn and do not vote.
+    /// The learners, which replicate the log but do not vote.
     pub learners: BTreeSet<ReplicaId>,
-    /// On the leader: the last entry that each is known to hold.
+    /// The last index that each member is known to have. Only populated on the leader.
     pub held: BTreeMap<ReplicaId, Option<RaftIndex>>,
-    /// The last entry of this replica's own log.
+    /// The last index of the local log.
     pub last: Option<RaftIndex>,
-    /// The entry that set this membership.
+    /// The log id of the entry that set this membership.
     pub at: Option<LogId>,
-    /// Whether that entry is committed. If not, the membership before it may come into force again.
+    /// Whether the membership entry is committed. If it is not, the group may revert to the previous membership.
     pub is_committed: bool,
 }
 
 impl Members {
-    /// Whether a replica lacks at most `behind` entries of what this one holds.
+    /// Returns whether `replica` lags the local log by at most `behind` entries.
     #[must_use]
     pub fn is_caught_up(&self, replica: ReplicaId, behind: u64) -> bool {
         let last = self.last.map_or(0, |last| last.0);
@@ -143,7 +141,7 @@ impl Members {
     }
 }
 
-/// Whether at least `count` voters hold everything up to `index`, synced, as far as the leader knows.
+/// Returns whether the leader knows that at least `count` voters have synced all entries up to `index`.
 fn is_held_by(metrics: &Metrics, count: usize, index: RaftIndex) -> bool {
     let Some(held) = &metrics.replication else { return false };
     let holds =
@@ -151,14 +149,13 @@ fn is_held_by(metrics: &Metrics, count: usize, index: RaftIndex) -> bool {
     metrics.membership_config.voter_ids().filter(holds).count() >= count
 }
 
-/// Whether the followers must first confirm that this replica leads. openraft takes no proposal when no majority has
-/// answered for the time of its lease, and in an idle group nothing is asked.
+/// Returns whether the leader must renew openraft's lease before proposing. openraft rejects proposals once no majority has responded for the lease duration, and an idle group sends no requests that would renew the lease.
 fn must_renew(metrics: &Metrics) -> bool {
     metrics.membership_config.membership().get_joint_config().iter().flatten().any(|voter| *voter != metrics.id)
         && metrics.last_quorum_acked.is_none_or(|acked| acked.into_inner().elapsed() > RENEW_AFTER)
 }
 
-/// One Raft group, running.
+/// A running Raft group.
 pub struct Group {
     id: PartitionId,
     me: ReplicaId,
@@ -183,11 +180,10 @@ fn changed(error: &openraft::errors::RaftError<TypeConfig, ClientWriteError<Type
 }
 
 impl Group {
-    /// Starts a group whose only voter is this replica, and leads it. Founds it if its log is empty, else is elected in
-    /// a new term. Returns when the blank of that term is applied: the machine then has all that was ever acknowledged.
+    /// Starts a single-voter group with this replica as its leader. Bootstraps the group if its log is empty, and otherwise wins an election in a new term. Returns once the blank entry of that term is applied, at which point the state machine includes every acknowledged write.
     ///
     /// # Errors
-    /// When the stored state cannot be used or the core stops.
+    /// Fails if the stored state cannot be used or the Raft core stops.
     pub async fn lead(config: GroupConfig) -> Result<Self, StartError> {
         let seed = config.seed;
         let lead = async {
@@ -198,10 +194,10 @@ impl Group {
         Runtime::scope(seed, lead).await
     }
 
-    /// Starts the group: as its leader if this replica is the only voter (see [`Group::lead`]), else as a follower.
+    /// Starts the group. The replica starts as the leader if it is the only voter (see [`Group::lead`]), and as a follower otherwise.
     ///
     /// # Errors
-    /// When the stored state cannot be used or the core stops.
+    /// Fails if the stored state cannot be used or the Raft core stops.
     pub async fn open(config: GroupConfig) -> Result<Self, StartError> {
         let seed = config.seed;
         let open = async {
@@ -218,7 +214,7 @@ impl Group {
     /// Starts the group as a follower.
     ///
     /// # Errors
-    /// When the stored state cannot be used or the core stops.
+    /// Fails if the stored state cannot be used or the Raft core stops.
     pub async fn start(config: GroupConfig) -> Result<Self, StartError> {
         let seed = config.seed;
         Runtime::scope(seed, Self::start_seeded(config)).await
@@ -230,6 +226,7 @@ impl Group {
         let flusher = LogFlusher::new(config.flusher, Arc::clone(&config.log), config.page_cache, flaws);
         let store = LogStore::new(Arc::clone(&config.log), Arc::clone(&config.journal), Arc::clone(&flusher));
         store.recover(config.me, &config.initial_voters, config.checkpoint.as_ref()).await?;
+
         let (founding, me, founders, checkpoint) =
             (store.clone(), config.me, config.initial_voters, config.checkpoint.clone());
         let found = move || {
@@ -238,6 +235,7 @@ impl Group {
         };
         let voters = on_disk(&config.log.disk(), Lane::Read, found).await.map_err(io::Error::other)??;
         let voted = store.stored_vote()?.map(|vote| Term(vote.leader_id.term));
+
         let log = config.log;
         let applier = Applier::new(ApplierConfig {
             log: Arc::clone(&log),
@@ -249,6 +247,7 @@ impl Group {
             replay_bytes,
             flaws,
         })?;
+
         let network =
             GroupNetwork::new(Arc::clone(config.node.peers()), Arc::clone(&config.node) as _, id).with_log(&log);
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
@@ -266,33 +265,34 @@ impl Group {
         Ok(Self { id, me, core, parts, log, flusher, machine, voters, order, voted, seed })
     }
 
-    /// This replica, as its peers reach it.
+    /// Returns the handle through which peers reach this replica.
     #[must_use]
     pub fn member(&self) -> Arc<dyn ReplicaHandle> {
         let (core, machine, log) = (Arc::clone(&self.core), Arc::clone(&self.machine), Arc::clone(&self.log));
         Arc::new(GroupMember { me: self.me, core, machine, log, voted: self.voted })
     }
 
-    /// Whether its core works, or rests.
+    /// Returns whether the Raft core is running or hibernating, as opposed to stopped or failed.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         self.core.is_whole() && self.core.metrics(|metrics| metrics.running_state.is_ok())
     }
 
-    /// Whether its core rests.
+    /// Returns whether the Raft core is hibernating.
     #[must_use]
     pub fn is_resting(&self) -> bool {
         self.core.is_resting()
     }
 
-    /// Returns whether anything needed its core since the last call. Requests within a leader's session do not count.
+    /// Returns whether the Raft core was used since the last call. Requests within an open replication session do not count.
     #[must_use]
     pub fn take_used(&self) -> bool {
         self.core.take_used()
     }
 
-    /// Lets the core rest, unless it has work left or was needed since [`Group::take_used`]. Returns whether it does.
-    /// Not to be cancelled while the group is in use, nor called on a leader that was asked to [hand over](Group::transfer).
+    /// Hibernates the Raft core, unless it has pending work or has been used since [`Group::take_used`]. Returns whether the core was hibernated.
+    ///
+    /// Do not cancel this future while the group is in use, and do not call this on a leader that was asked to [transfer leadership](Group::transfer).
     pub async fn rest(&self) -> bool {
         let rests = self.core.rest(&self.parts).await;
         if rests {
@@ -301,41 +301,39 @@ impl Group {
         rests
     }
 
-    /// Stands for election, if a majority would vote for it. [`Group::term`] shows whether it was elected.
+    /// Starts an election if a pre-vote succeeds. Use [`Group::term`] to check whether this replica won.
     pub async fn elect(&self) {
         // Fails only if the core has stopped.
         drop(self.core.run(|raft| async move { raft.trigger().elect(true).await }).await);
     }
 
-    /// The voters as of the start: two sets while they change.
+    /// Returns the voters at the time the group was started. There are two sets during joint consensus.
     #[must_use]
     pub fn voters(&self) -> &[BTreeSet<ReplicaId>] {
         &self.voters
     }
 
-    /// The brokers that should lead the group as of the start, the preferred one first.
+    /// Returns the brokers in order of leader preference, as of the time the group was started.
     #[must_use]
     pub fn order(&self) -> &[BrokerId] {
         &self.order
     }
 
-    /// Asks `to` to lead instead, which it does once it holds all that this replica has. Until a leader is elected,
-    /// this replica takes no proposals. Call [`Node::withdraw`] first: the others elect none while this broker claims
-    /// the group.
+    /// Transfers leadership to `to`, which takes over once it has caught up. This replica rejects proposals until a new leader is elected. Call [`Node::withdraw`] first, because the other brokers do not elect a leader while this broker claims the group.
     pub async fn transfer(&self, to: ReplicaId) {
         if self.core.metrics(must_renew) {
-            // A follower that has rested takes over only after a request has shown it that it holds all.
+            // A follower that was hibernating only takes over after a request has shown that it is caught up.
             self.heartbeat().await;
         }
         drop(self.core.run(|raft| async move { raft.trigger().transfer_leader(to).await }).await);
     }
 
-    /// Has the followers confirm that this replica still leads: the first write after an idle time needs that.
+    /// Sends a Raft heartbeat so that the followers confirm this replica's leadership. The first write after an idle period needs this confirmation.
     pub async fn heartbeat(&self) {
         drop(self.core.run(|raft| async move { raft.trigger().heartbeat().await }).await);
     }
 
-    /// The replica that this one follows, or itself if it leads. That leader may be dead.
+    /// Returns the leader that this replica last knew of, which may be itself. That leader may have failed since.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
         self.core.metrics(|metrics| metrics.current_leader)
@@ -344,7 +342,7 @@ impl Group {
     /// Adds a replica as a learner.
     ///
     /// # Errors
-    /// If this replica does not lead, or another change is under way.
+    /// Fails if this replica is not the leader or another membership change is in progress.
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ProposeError> {
         let raft = self.renewed().await?;
         let added = Runtime::scope(self.seed, raft.add_learner(replica, (), false)).await;
@@ -354,7 +352,7 @@ impl Group {
     /// Removes learners from the group.
     ///
     /// # Errors
-    /// If this replica does not lead, or another change is under way.
+    /// Fails if this replica is not the leader or another membership change is in progress.
     pub async fn remove_learners(&self, replicas: BTreeSet<ReplicaId>) -> Result<(), ProposeError> {
         let change = openraft::ChangeMembers::RemoveNodes(replicas);
         let raft = self.renewed().await?;
@@ -362,11 +360,10 @@ impl Group {
         removed.map(drop).map_err(|error| changed(&error))
     }
 
-    /// Makes these replicas the voters, if the membership is still the one that the entry `at` set ([`Members::at`]).
-    /// So a caller that has decided on an old membership changes nothing. Former voters become learners.
+    /// Replaces the voters, provided that the current membership was set by the entry `at` ([`Members::at`]). This prevents a caller from acting on a stale membership. Former voters become learners.
     ///
     /// # Errors
-    /// If this replica does not lead, the membership is another by now, or another change is under way.
+    /// Fails if this replica is not the leader, the membership has changed, or another membership change is in progress.
     pub async fn change_voters(&self, voters: BTreeSet<ReplicaId>, at: Option<LogId>) -> Result<(), ProposeError> {
         let raft = self.renewed().await?;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: at.map(raft_log_id) };
@@ -375,7 +372,7 @@ impl Group {
         changed_to.map(drop).map_err(|error| changed(&error))
     }
 
-    /// Returns the group's members. Only the leader knows how much each holds.
+    /// Returns the group's members. Only the leader knows their replication progress.
     #[must_use]
     pub fn members(&self) -> Members {
         self.core.metrics(|metrics| {
@@ -395,7 +392,7 @@ impl Group {
         })
     }
 
-    /// The other voters and learners.
+    /// Returns all voters and learners except this replica.
     #[must_use]
     pub fn others(&self) -> Vec<ReplicaId> {
         self.core.metrics(|metrics| {
@@ -409,49 +406,48 @@ impl Group {
         raft.trigger().elect(false).await.map_err(|error| core(&error))?;
         let me = self.me;
         raft.wait(None)
-            .metrics(|metrics| metrics.current_leader == Some(me) && metrics.state.is_leader(), "leads its group")
+            .metrics(|metrics| metrics.current_leader == Some(me) && metrics.state.is_leader(), "become the leader")
             .await
             .map_err(|error| core(&error))?;
         raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|error| core(&error))?;
         match self.term() {
             Some(term) if term > Term::MAX => Err(StartError::TermTooHigh(term)),
             Some(_) => Ok(()),
-            None => Err(StartError::Core("lost the leadership of a group with one voter".to_owned())),
+            None => Err(StartError::Core("lost leadership of a single-voter group".to_owned())),
         }
     }
 
-    /// The group's identity.
+    /// Returns the id of the group's partition.
     #[must_use]
     pub fn id(&self) -> PartitionId {
         self.id
     }
 
-    /// This replica.
+    /// Returns the id of the local replica.
     #[must_use]
     pub fn me(&self) -> ReplicaId {
         self.me
     }
 
-    /// The group's log.
+    /// Returns the group's log.
     #[must_use]
     pub fn log(&self) -> &Arc<Log> {
         &self.log
     }
 
-    /// The group's place in the flusher.
+    /// Returns the flusher of the group's log.
     #[must_use]
     pub fn flusher(&self) -> &Arc<LogFlusher> {
         &self.flusher
     }
 
-    /// The term in which this replica leads, if it does.
+    /// Returns the current term if this replica is the leader.
     #[must_use]
     pub fn term(&self) -> Option<Term> {
         self.core.metrics(|metrics| led_term(metrics, self.me))
     }
 
-    /// Waits until at least `count` voters hold everything up to `index`, synced. Returns whether they do: not if this
-    /// replica ceases to lead before.
+    /// Waits until at least `count` voters have synced all entries up to `index`. Returns `false` if this replica loses leadership first.
     pub async fn is_held_by(&self, count: usize, index: RaftIndex) -> bool {
         if self.core.metrics(|metrics| is_held_by(metrics, count, index)) {
             return true;
@@ -460,9 +456,7 @@ impl Group {
         let mut metrics = raft.metrics();
         loop {
             {
-                // No wake-up is lost. The core publishes followers' progress, members and leadership as one value. This
-                // look marks that value as seen, and `changed` returns at once if there is a newer one by then. When
-                // the core ends, it says that it does not lead, or drops the sender, which is a change, too.
+                // No wakeup can be lost. The core publishes follower progress, membership and leadership as one value. This call marks that value as seen, and `changed` returns immediately if a newer value exists. A core that stops either reports that it is not the leader or drops the sender, and both wake this loop.
                 let now = metrics.borrow_and_update();
                 if is_held_by(&now, count, index) {
                     return true;
@@ -477,8 +471,7 @@ impl Group {
         }
     }
 
-    /// Proposes a command in `term`. Proposals of one caller are appended in the order of its calls. `done` is always
-    /// called, once: on the task that applied the entry, or with an error.
+    /// Proposes a command in `term`. A caller's proposals are appended in call order. `done` is called exactly once, either on the task that applied the entry or with an error.
     pub async fn propose(
         &self,
         term: Term,
@@ -494,14 +487,14 @@ impl Group {
                 Err(_) => Err(ProposeError::Unknown),
             });
         });
-        // A stopped core drops the responder: its `Promise` then tells the caller.
+
+        // If the core has stopped, the responder is dropped and its `Promise` reports the error to the caller.
         let Ok(raft) = self.renewed().await else { return };
         let leader = leader_id_std::LeaderId::new(term.0, self.me).to_committed();
         drop(raft.write(command).with_leader(leader).responder(responder).await);
     }
 
-    /// Returns the core, after the followers have confirmed that this replica leads, if that is due. If they do not, the
-    /// next proposal shows it.
+    /// Returns the core, after renewing the leader's lease with the followers if necessary. A failed renewal is ignored here and surfaces as an error on the next proposal.
     async fn renewed(&self) -> Result<Arc<Raft>, ProposeError> {
         let raft = self.core.awake().await.map_err(|_| ProposeError::Stopped)?;
         if self.core.metrics(must_renew) {
@@ -510,24 +503,23 @@ impl Group {
         Ok(raft)
     }
 
-    /// Captures a checkpoint if anything was applied since the last one, and waits until the journal has it. A
-    /// machine whose state is larger than what a restart would read back gets none.
+    /// Captures a checkpoint if anything was applied since the last one, and waits until it has been passed to the journal. The checkpoint is skipped if the state is larger than the log that a restart would replay.
     pub async fn checkpoint(&self) {
         self.core.checkpoint(&self.parts).await;
     }
 
-    /// Waits until the entries so far are durable here, but for batches of a page-cache topic behind the last command.
+    /// Waits until the entries appended so far are durable on this broker. With page-cache durability, batches after the last command entry are not waited for.
     ///
     /// # Errors
-    /// If the log has ended or failed.
+    /// Fails if the log is closed or has failed.
     pub async fn flushed(&self) -> io::Result<()> {
         self.parts.store.await_flushed().await
     }
 
-    /// Lets openraft purge the log: up to log start, or up to the newest checkpoint for [`Snapshots::Latest`].
+    /// Asks openraft to purge the log up to the log start offset, or up to the newest checkpoint for [`Snapshots::Latest`].
     pub async fn purge(&self) {
         let purge = |raft: Arc<Raft>| async move {
-            // A core purges when it gets a newer snapshot, but not up to the one that it was started with.
+            // A core purges automatically when it gets a newer snapshot, but not for the snapshot that it started with.
             let present = raft.metrics().borrow_watched().snapshot;
             if let Some(present) = present {
                 raft.trigger().purge_log(present.index()).await?;
@@ -537,7 +529,7 @@ impl Group {
         drop(self.core.run(purge).await);
     }
 
-    /// Stops the group's tasks. Appended entries stay. Proposals that are not applied yet get an error.
+    /// Stops the group's tasks. Appended entries stay in the log, and proposals that are not yet applied fail.
     pub async fn stop(&self) {
         self.core.stop(&self.parts).await;
     }

@@ -1,20 +1,20 @@
-//! Which followers are behind in the groups led here: for clients and operators, not for what counts as committed.
+//! Tracks lagging followers in the groups that this broker leads. The result is reported to clients and operators, and does not affect what is committed.
 //!
-//! A follower is behind if it lacks an entry that its leader had at the last look: under load each lacks the newest.
+//! A follower is lagging if it is missing an entry that the leader had at the previous check. Comparing against the current log end would not work, because under load every follower is missing the newest entries.
 
 use std::collections::BTreeMap;
 
 use super::transport::groups::{Behind, ReplicaHandle};
 use crate::ids::{BrokerId, PartitionId, RaftIndex};
 
-/// The result of the last look.
+/// The follower lag of each group as of the last check.
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     groups: BTreeMap<PartitionId, Behind>,
 }
 
 impl Lag {
-    /// Looks at the groups that this broker leads, and forgets the others.
+    /// Updates the lag of the groups that this broker leads, and drops all other groups.
     pub(super) fn look<'a>(&mut self, led: impl Iterator<Item = (PartitionId, &'a dyn ReplicaHandle)>) {
         let looked = led.map(|(group, member)| {
             let mark: Option<RaftIndex> = self.groups.get(&group).and_then(|before| before.last);
@@ -23,13 +23,13 @@ impl Lag {
         self.groups = looked.collect();
     }
 
-    /// Returns the groups in which followers are behind, each with their brokers.
+    /// Returns the groups that have lagging followers, each with the brokers of those followers.
     pub(super) fn behind(&self) -> Vec<(PartitionId, Vec<BrokerId>)> {
         let behind = self.groups.iter().filter(|(_, behind)| !behind.voters.is_empty());
         behind.map(|(group, behind)| (*group, behind.voters.iter().map(|(broker, _)| *broker).collect())).collect()
     }
 
-    /// Returns in how many groups each broker is behind, and how many entries it lacks in the worst one.
+    /// Returns, for each broker, the number of groups in which it is lagging and its maximum lag in entries.
     pub(super) fn by_broker(&self) -> BTreeMap<BrokerId, (usize, u64)> {
         let mut brokers: BTreeMap<BrokerId, (usize, u64)> = BTreeMap::new();
         for (broker, missing) in self.groups.values().flat_map(|behind| &behind.voters) {

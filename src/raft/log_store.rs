@@ -1,8 +1,6 @@
-//! openraft's log storage over the partition's log: the Raft log is the Kafka log.
+//! Implements openraft's log storage on top of the partition's log, so the Raft log and the Kafka log are the same files.
 //!
-//! `append` writes to the page cache and returns. The flusher calls the callback when the sync that covers the entry
-//! has returned. The log itself checks that indexes are contiguous (openraft does not in release builds). `save_vote`
-//! returns when the vote and all entries appended before it are durable. The journal gets the committed index later.
+//! `append` returns after writing to the page cache, and the flusher invokes its callback once a sync covers the entries. The log checks that indexes are contiguous, which openraft does not do in release builds. `save_vote` returns once the vote and all earlier appends are durable. The committed index is written to the journal lazily.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -36,15 +34,15 @@ use crate::log::entry::{Body, NewEntry, StoredEntry};
 use crate::log::journal::Journal;
 use crate::log::{Checkpoint, Log, LogError};
 
-/// Entries that one read hands to the applier: bounds the memory of an apply.
+/// The maximum number of entries per read for the applier, which bounds memory use while applying.
 const SUMMARIES_PER_READ: usize = 1024;
-/// Bytes of whole entries that one read returns for replication: openraft has no limit of its own.
+/// The maximum number of bytes per read for replication. openraft has no byte limit of its own.
 const STORED_BYTES_PER_READ: u64 = 2 << 20;
-/// How long a read waits for damage to be mended.
+/// How long a read waits for a corrupt range to be repaired.
 const MEND_PATIENCE: Duration = Duration::from_secs(10);
-/// How often a waiting read tries again.
+/// The retry interval of a read that is waiting for a repair.
 const MEND_LOOK: Duration = Duration::from_millis(10);
-/// How long the leader waits before it tries again to read an entry that a follower lacks.
+/// How long the leader waits before retrying a failed read of an entry that a follower needs.
 const SEND_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// One group's log storage.
@@ -54,7 +52,7 @@ pub struct LogStore {
     log: Arc<Log>,
     journal: Arc<Journal>,
     flusher: Arc<LogFlusher>,
-    /// Whether it was logged that a follower cannot be sent what it lacks.
+    /// Whether the error about a follower that cannot catch up has already been logged.
     said_unsent: Arc<AtomicBool>,
     /// The last entry that was applied when the core started.
     applied: Option<RaftIndex>,
@@ -71,7 +69,7 @@ impl LogStore {
         self.id
     }
 
-    /// This storage for a core whose applier has come so far.
+    /// Returns a copy of this store for a core that starts with all entries up to `applied` already applied.
     pub(super) fn with_applied(&self, applied: Option<RaftIndex>) -> Self {
         Self { applied, ..self.clone() }
     }
@@ -80,24 +78,21 @@ impl LogStore {
         self.journal.group(self.id).vote.map(|vote| decode_vote(&vote)).transpose()
     }
 
-    /// Waits until no append awaits a sync.
+    /// Waits until no append is waiting for a sync.
     pub(super) async fn await_flushed(&self) -> io::Result<()> {
         self.flusher.await_pending().await
     }
 
-    /// Writes the membership `founders` before Raft starts, if the log needs it. That is so for an empty log, and for
-    /// one whose only voter was an earlier incarnation of `me`, now the only founder. `checkpoint` is what the log was
-    /// recovered from. All founders write the same first entry at the same place, as if a leader had replicated it. Any
-    /// other replica waits for its leader.
+    /// Writes an initial membership entry with `founders` as the voters, if the log needs one before Raft starts. `checkpoint` is the checkpoint that the log was recovered from.
     ///
-    /// No sync is awaited. If a power cut takes the entry while the journal keeps the vote, the next start writes it
-    /// again. Nothing is lost with such a log: an entry is only acknowledged when all entries before it are durable.
+    /// The entry is needed in two cases:
+    /// - The log is empty. All initial voters write the same first entry at the same position, as if a leader had replicated it. Any other replica waits for the leader.
+    /// - The log's only voter is an earlier incarnation of `me`, and `me` is the only initial voter. The controller has replaced that incarnation, and since there was no other voter, no replica can have a different entry at this position. A log whose voters are on other brokers is left unchanged.
     ///
-    /// An earlier incarnation has no say any more: the controller has replaced it. As there was no other voter, no
-    /// replica can hold another entry at this place. A log whose voters are on other brokers is left as it is.
+    /// This does not wait for a sync. If a power loss drops the entry but the journal keeps the vote, the next start writes the entry again. No acknowledged data is lost in that case, because an entry is only acknowledged once all earlier entries are durable.
     ///
     /// # Errors
-    /// If the log fails, or names voters of which `me` is neither one nor the successor.
+    /// Fails on a log error, or if `me` is neither one of the log's voters nor the successor of its only voter.
     pub fn bootstrap(
         &self,
         me: ReplicaId,
@@ -110,10 +105,11 @@ impl LogStore {
         let Some(last) = self.log.state().last else {
             return self.write_membership(founders, LogId { term: Term(0), index: RaftIndex(0) });
         };
+
         let Some(membership) = self.newest_membership(last, checkpoint)? else { return Ok(()) };
         let voters: BTreeSet<ReplicaId> = membership.voter_ids().collect();
         let is_replaced = |old: &ReplicaId| old.broker == me.broker && old.incarnation < me.incarnation;
-        // Other brokers have taken the group over. Their leader sends what has happened since.
+        // If all voters are on other brokers, those brokers have taken over the group and their leader will bring this replica up to date.
         let is_others = voters.iter().all(|voter| voter.broker != me.broker);
         if voters.contains(&me) || founders.len() > 1 || is_others {
             Ok(())
@@ -121,17 +117,15 @@ impl LogStore {
             self.write_membership(founders, LogId { term: last.term, index: last.index.next() })
         } else {
             Err(io::Error::other(format!(
-                "{me:?} is none of the voters that the log names, and follows on none: {voters:?}"
+                "{me:?} is not a voter in the log and does not replace one; the voters are {voters:?}"
             )))
         }
     }
 
-    /// Makes `me` the group's only voter, after an operator has given up the lost majority. The controller then names
-    /// `me` as the only founder, while the log still names voters on other brokers beside an earlier incarnation of
-    /// `me`. To be called before [`LogStore::bootstrap`].
+    /// Makes `me` the group's only voter after an operator has declared the majority lost. In that state the controller lists `me` as the only initial voter, while the log still lists an earlier incarnation of `me` along with voters on other brokers. Must be called before [`LogStore::bootstrap`].
     ///
     /// # Errors
-    /// If the log or the journal fails.
+    /// Fails on a log or journal error.
     pub async fn recover(
         &self,
         me: ReplicaId,
@@ -143,18 +137,20 @@ impl LogStore {
         let is_replaced = |old: &ReplicaId| old.broker == me.broker && old.incarnation < me.incarnation;
         let voters: BTreeSet<ReplicaId> = membership.voter_ids().collect();
         let others = voters.iter().any(|voter| voter.broker != me.broker);
-        // A learner counts, too: it may hold more than any other replica that is left.
+        // The earlier incarnation may also have been a learner, which can have more entries than any other surviving replica.
         let was_there = membership.nodes().any(|(replica, ())| is_replaced(replica));
         if voters.contains(&me) || !others || !was_there {
             return Ok(());
         }
+
         let (vote, term) = vote_alone(&self.journal, &self.log, me)?;
-        tracing::error!(partition = %self.id, %me, %last, voters = ?voters, "a group goes on from this log, alone: it has lost its majority");
+        tracing::error!(partition = %self.id, %me, %last, voters = ?voters, "a group has lost its majority and continues with this replica as its only voter");
         let (done, durable) = tokio::sync::oneshot::channel();
-        // The vote comes first: a log must not hold a later term than its replica has voted in.
+        // Persist the vote first, because the log must not contain a term later than the replica's vote.
         self.journal.put_vote(self.id, vote, Box::new(move |outcome| drop(done.send(outcome))));
         durable.await.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
-        // As in `bootstrap`, no sync is awaited: a log that loses this entry gets it again at the next start.
+
+        // As in `bootstrap`, do not wait for a sync. If this entry is lost, the next start writes it again.
         let first = NewEntry { id: LogId { term, index: last.index.next() }, body: only_voter_membership(me)? };
         self.run_blocking(Lane::Write, move |store| store.log.append(&[first]).map(drop).map_err(to_io)).await
     }
@@ -166,17 +162,17 @@ impl LogStore {
         self.log.append(&[founding]).map(drop).map_err(to_io)
     }
 
-    /// Returns the voters that the log names last: two sets while they change, none in an empty log.
+    /// Returns the voters of the log's latest membership. There are two sets during joint consensus, and none if the log is empty.
     ///
     /// # Errors
-    /// If the log cannot be read.
+    /// Fails if the log cannot be read.
     pub fn voters(&self, checkpoint: Option<&Checkpoint>) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
         let Some(last) = self.log.state().last else { return Ok(Vec::new()) };
         let membership = self.newest_membership(last, checkpoint)?;
         Ok(membership.map(|membership| membership.get_joint_config().clone()).unwrap_or_default())
     }
 
-    /// As [`LogStore::newest_membership`], on the disk's threads if there are entries to read.
+    /// Calls [`LogStore::newest_membership`], on a disk thread if it has to read entries.
     async fn read_membership(
         &self,
         last: LogId,
@@ -189,7 +185,7 @@ impl LogStore {
         self.run_blocking(Lane::Read, move |store| store.newest_membership(last, checkpoint.as_ref())).await
     }
 
-    /// Returns the membership in force at the log's end: from the entries after the checkpoint, or else from that.
+    /// Returns the membership in effect at the end of the log. Searches the entries after the checkpoint, and falls back to the checkpoint's membership.
     fn newest_membership(&self, last: LogId, checkpoint: Option<&Checkpoint>) -> io::Result<Option<RaftMembership>> {
         let state = self.log.state();
         let purged = state.purged.map_or(RaftIndex(0), |id| id.index.next());
@@ -204,11 +200,12 @@ impl LogStore {
             }
             end = begin;
         }
+
         let described = checkpoint.map(|checkpoint| decode_stored_membership(&checkpoint.membership)).transpose()?;
         Ok(described.map(|stored| stored.membership().clone()))
     }
 
-    /// Runs work that may block on the disk's threads.
+    /// Runs blocking work on the disk's thread pool.
     async fn run_blocking<T: Send + 'static>(
         &self,
         lane: Lane,
@@ -218,7 +215,7 @@ impl LogStore {
         on_disk(&self.log.disk(), lane, move || work(&store)).await.map_err(io::Error::other)?
     }
 
-    /// Waits until a damaged entry is mended, if this log gets mended: an error would end the group's core.
+    /// Waits for a corrupt entry to be repaired, if this log supports online repair. Returning the read error immediately would stop the Raft core.
     async fn mended(&self, index: RaftIndex) -> io::Result<()> {
         let until = Instant::now() + MEND_PATIENCE;
         loop {
@@ -233,8 +230,7 @@ impl LogStore {
         }
     }
 
-    /// Reads whole entries from the disk for a follower, when its broker's budget allows it (`transport::read_budget`).
-    /// Waits for damage to be mended, and returns nothing if it is not.
+    /// Reads entries from disk for a follower, subject to the read budget for the follower's broker (`transport::read_budget`). Waits for a corrupt range to be repaired, and returns no entries if it is not repaired in time.
     async fn read_in_turn(&self, range: std::ops::Range<RaftIndex>) -> io::Result<Vec<StoredEntry>> {
         let until = Instant::now() + MEND_PATIENCE;
         let mut max_bytes = read_budget::portion(STORED_BYTES_PER_READ);
@@ -246,13 +242,14 @@ impl LogStore {
                 size if size > max_bytes => Ok(Err(size)),
                 _ => log.read_entries(wanted, max_bytes).map(Ok),
             };
+
             match on_disk(&self.log.disk(), Lane::Read, read).await.map_err(io::Error::other)? {
                 Ok(Ok(mut stored)) => {
                     let bytes = stored.iter().map(|entry| body_bytes(&entry.body)).sum();
                     turn.keep(bytes, stored.iter_mut().map(|entry| entry.body.bytes_mut()));
                     return Ok(stored);
                 }
-                // The first entry alone is larger: take a turn of its size.
+                // The first entry alone exceeds the limit, so retry with a budget of that entry's size.
                 Ok(Err(size)) => max_bytes = size,
                 Err(LogError::Damaged(_)) if self.log.mends_damage() && Instant::now() < until => {
                     drop(turn);
@@ -264,14 +261,13 @@ impl LogStore {
         }
     }
 
-    /// Logs once that a follower lacks an entry that cannot be read here, and delays the next attempt. The follower is
-    /// stuck until a replica leads that has the entry, or the log begins after it.
+    /// Logs once that a follower needs an entry that this replica cannot read, and delays the next attempt. The follower is stuck until a replica that has the entry becomes the leader, or until the start of the log moves past the entry.
     async fn cannot_send(&self, index: u64) {
         if !self.said_unsent.swap(true, Ordering::Relaxed) {
             tracing::error!(
                 partition = %self.id, entry = index, last = ?self.log.state().last,
-                "a replica cannot be filled from this one, whose log has lost what comes next: the partition goes on without it. \
-                 Once the records up to there are deleted (retention, or kafka-delete-records) and this broker was restarted, it is filled"
+                "a follower cannot catch up because the next entry that it needs is lost on this replica; the partition continues without the follower. \
+                To recover, delete the records up to the lost entry (by retention or kafka-delete-records) and restart this broker"
             );
         }
         tokio::time::sleep(SEND_AGAIN_AFTER).await;
@@ -283,7 +279,7 @@ impl LogStore {
         while next < range.end {
             let wanted = RaftIndex(next)..RaftIndex(range.end);
             let part = self.log.summaries(wanted, SUMMARIES_PER_READ).map_err(to_io)?;
-            assert!(!part.is_empty(), "a read of a non-empty range returns entries or an error");
+            assert!(!part.is_empty(), "reading a non-empty range must return entries or an error");
             next += u64::try_from(part.len()).expect("a count fits");
             for summary in part {
                 out.push(summary_entry(summary)?);
@@ -292,7 +288,7 @@ impl LogStore {
         Ok(out)
     }
 
-    /// Returns summaries from memory if the entries are recent, else from the disk, after damage has been mended.
+    /// Returns entry summaries from the cache if they are recent, and otherwise from disk, waiting for any corruption to be repaired.
     async fn summaries_mended(&self, range: std::ops::Range<u64>) -> io::Result<Vec<RaftEntry>> {
         if let Some(found) = self.log.cached_summaries(&(RaftIndex(range.start)..RaftIndex(range.end)), usize::MAX) {
             return found.into_iter().map(summary_entry).collect();
@@ -307,7 +303,7 @@ impl LogStore {
         }
     }
 
-    /// Returns the entries of a range that exist: a log may begin after index 0 without anything purged.
+    /// Returns the entries in `range` that exist. A log may start after index 0 even if nothing has been purged.
     fn entries(&self, range: std::ops::Range<u64>) -> io::Result<Vec<RaftEntry>> {
         match self.log.summaries(RaftIndex(range.start)..RaftIndex(range.end), 1) {
             Err(LogError::NoSuchEntries { has, .. }) => {
@@ -318,7 +314,7 @@ impl LogStore {
         }
     }
 
-    /// Returns the id of the only entry in a range, if it is applied.
+    /// Returns the log id of the entry in `range`, if the range contains exactly one entry and that entry is applied.
     fn id_if_applied(&self, range: &std::ops::Range<u64>) -> Option<LogId> {
         let index = RaftIndex(range.start);
         let ids =
@@ -345,7 +341,7 @@ impl LogStore {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
-    /// Returns headers only: openraft calls this at its start (memberships, re-applying), never to replicate.
+    /// Returns entries with headers only. openraft calls this at startup to find memberships and reapply entries, never for replication.
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -354,7 +350,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        // A core that starts reads the first entry for its id alone. That entry may be cold, or damaged.
+        // A starting core reads the first entry only for its id. Avoid the disk read, because that entry may be cold or corrupt.
         if let Some(id) = self.id_if_applied(&range) {
             return Ok(vec![entry(id, EntryPayload::Blank)]);
         }
@@ -365,7 +361,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.stored_vote()
     }
 
-    /// Answers from the epoch table: openraft's own search reads an entry for each term.
+    /// Looks up the ids in the epoch table, because openraft's default search reads an entry for each term.
     async fn get_key_log_ids(&mut self, range: RangeInclusive<RaftLogId>) -> Result<Vec<RaftLogId>, io::Error> {
         let (first, last) = (range.start().index(), range.end().index());
         if let Some(ids) = self.log.last_ids(RaftIndex(first)..=RaftIndex(last)) {
@@ -381,8 +377,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(ids)
     }
 
-    /// Reads entries for a follower: from memory, or else from the disk in turn. Returns none if the first one is lost
-    /// or damaged, which openraft sends as a heartbeat: an error would end this leader, and the next one as well.
+    /// Reads entries for a follower, from the cache or from disk within the read budget. If the first entry is lost or corrupt, returns no entries, and openraft sends a heartbeat instead. An error would stop this leader and then its successor.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>, io::Error> {
         let range = RaftIndex(start)..RaftIndex(end.min(start + ENTRIES_PER_REQUEST));
         let stored = match self.log.cached_entries(&range, STORED_BYTES_PER_READ).map_err(to_io)? {
@@ -397,7 +392,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(entries)
     }
 
-    /// Returns the headers of entries to apply, read in steps so that a long catch-up takes little memory.
+    /// Streams the headers of entries to apply. Reads them in chunks so that a long catch-up uses little memory.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<RaftEntry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -451,15 +446,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (done, durable) = tokio::sync::oneshot::channel();
         let done = Box::new(move |outcome| drop(done.send(outcome)));
         self.journal.put_vote(self.id, encode_vote(vote), done);
-        // openraft takes a saved vote for proof that all entries appended before it are durable, and would tell a
-        // leader so. The log's sync may take longer than the journal's.
+        // openraft treats a saved vote as proof that all earlier appends are durable, and reports them as such to the leader. Wait for the log's sync too, which may take longer than the journal's.
         let (voted, settled) = tokio::join!(durable, self.flusher.await_pending());
         voted.unwrap_or_else(|_| Err(io::Error::other("the journal is closed")))?;
         settled
     }
 
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
-        // The core calls this for every commit: memory only. The log writes min(committed, flushed) with its marks.
+        // The core calls this on every commit, so only update memory. The log persists min(committed, flushed) along with its flushed marks.
         if let Some(committed) = committed {
             self.log.save_committed(log_id(&committed));
         }
@@ -467,7 +461,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> Result<Option<RaftLogId>, io::Error> {
-        // Never beyond the recovered log: openraft does not start a group whose log lacks the committed entry.
+        // Clamp to the end of the recovered log, because openraft refuses to start if the committed entry is missing.
         let committed = self.journal.group(self.id).committed;
         Ok(committed.zip(self.log.state().last).map(|(committed, last)| committed.min_index(last)).map(raft_log_id))
     }
@@ -489,7 +483,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 if let Body::Records(batch) = &entry.body {
                     let header = header(batch)?;
                     next_offset = next_offset.plus(i64::from(header.last_offset_delta) + 1);
-                    // A transaction would be torn if a power cut took its records or its marker from one partition.
+                    // A transaction would lose atomicity if a power loss dropped its records or its marker from one partition.
                     must_sync |= header.is_transactional();
                 }
                 must_sync |= matches!(entry.body, Body::Raft { .. });
@@ -501,14 +495,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         };
-        // Nearly always there is space. A new file, or more space, may take as long as a sync.
+
+        // Space is almost always reserved already. Creating a file or allocating more space can take as long as a sync, so that runs on a disk thread.
         match self.log.try_append(&entries) {
             Some(appended) => appended.map_err(to_io)?,
             None => self.run_blocking(Lane::Write, move |store| store.log.append(&entries).map_err(to_io)).await?,
         };
+
         let records = u64::try_from(next_offset.0 - first_offset.0).expect("offsets do not fall");
         let done = Box::new(move |outcome: io::Result<()>| match outcome {
-            // The log was closed after the core had ended. openraft would report this as a failure.
+            // The log was closed after the core stopped. Do not pass this on, because openraft would report a storage failure.
             Err(error) if flusher::is_ended(&error) => {}
             outcome => callback.io_completed(outcome),
         });
@@ -523,7 +519,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
         self.log.purge(log_id(&upto)).map_err(to_io)?;
-        // The cut lies at or below log start or the cleaned end, so no client reads what is before it.
+        // The purge point is at or below the log start offset or the end of the compacted range, so clients never read the segments before it.
         self.log.delete_before(Offset(i64::MAX));
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! One Raft group's replica on this broker, as its peers reach it.
+//! The handle through which peers reach a Raft group's replica on this broker.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::ids::{BrokerId, RaftIndex, ReplicaId, Term};
 use crate::log::{Checkpoint, Log, LogError};
 use crate::net::BoxFuture;
 
-/// A replica and its core.
+/// A local replica and its Raft core.
 pub(super) struct GroupMember {
     pub(super) me: ReplicaId,
     pub(super) core: Arc<Core>,
@@ -29,7 +29,7 @@ pub(super) struct GroupMember {
     pub(super) voted: Option<Term>,
 }
 
-/// On a leader: the other voters that are not known to hold `index`, and the last entry that each is known to hold.
+/// Returns the other voters that are not known to have `index`, each with its last known index. Empty unless this replica is the leader.
 fn voters_without(metrics: &Metrics, index: Option<u64>) -> impl Iterator<Item = (ReplicaId, Option<u64>)> {
     let held = metrics.replication.iter().flatten().map(|(replica, held)| (*replica, held.map(|id| id.index())));
     let votes = |replica: ReplicaId| metrics.membership_config.voter_ids().any(|voter| voter == replica);
@@ -41,14 +41,14 @@ fn standing(metrics: &Metrics, me: ReplicaId) -> ReplicaState {
     ReplicaState {
         term: Term(leader.term),
         voted_for: leader.voted_for,
-        // A restarted core still has the vote that it was elected with, but does not lead.
+        // A restarted core still has the vote that elected it, but is no longer the leader.
         elected: metrics.vote.committed && (leader.voted_for != me || metrics.state.is_leader()),
         alive: metrics.running_state.is_ok(),
     }
 }
 
 impl GroupMember {
-    /// Returns the vote of its current leader, which may be itself, if that leader's term is at most `over`.
+    /// Returns the current leader's vote if that leader's term is at most `over`, the term whose lease has expired. The leader may be this replica.
     fn leader_that_is_over(&self, over: Option<Term>) -> Option<RaftVote> {
         let vote = self.core.metrics(|metrics| metrics.vote);
         (vote.committed && over.is_some_and(|over| vote.leader_id.term <= over.0)).then_some(vote)
@@ -58,8 +58,7 @@ impl GroupMember {
         self.core.metrics(|metrics| metrics.running_state.is_ok() && metrics.state.is_leader())
     }
 
-    /// Ends openraft's lease of a leader that the failure detector has given up. The core is told that this leader has
-    /// handed over to another. A core that follows another leader by now ignores that.
+    /// Revokes openraft's lease for a leader that the failure detector considers gone, by sending the core a synthetic leadership transfer from that leader. The core ignores the transfer if it already follows a different leader.
     async fn give_up(&self, raft: &Raft, leader: Option<RaftVote>) -> Result<(), Stopped> {
         match leader.filter(|vote| vote.leader_id.voted_for != self.me) {
             Some(vote) => {
@@ -70,7 +69,7 @@ impl GroupMember {
         }
     }
 
-    /// Runs `work` on the core, which wakes for it.
+    /// Runs `work` on the Raft core, waking the core if it is hibernating.
     fn on_core<'a, T: Send + 'a, F>(
         &'a self,
         work: impl FnOnce(Arc<Raft>) -> F + Send + 'a,
@@ -134,8 +133,8 @@ impl ReplicaHandle for GroupMember {
             self.give_up(&raft, leader).await?;
             let before = raft.metrics().borrow_watched().vote;
             raft.trigger().elect(true).await?;
-            // Its metrics do not show a pre-vote. The core is held, so that it does not rest before the answers come.
-            drop(raft.wait(Some(VOTE_TIMEOUT)).metrics(|now| now.vote != before, "the pre-vote is over").await);
+            // A pre-vote does not show in the metrics, so the core would look idle. Hold the core so that it cannot hibernate before the responses arrive.
+            drop(raft.wait(Some(VOTE_TIMEOUT)).metrics(|now| now.vote != before, "the pre-vote has finished").await);
             Ok(())
         });
         // Fails only if the core has stopped.
@@ -153,10 +152,10 @@ impl ReplicaHandle for GroupMember {
 
     fn append(&self, requests: BoxStream<'static, AppendRequest>) -> BoxFuture<'_, Answers> {
         let core = Arc::clone(&self.core);
-        // The core wakes when the first answer is awaited: the caller goes on with the sessions of other groups.
+        // Wake the core lazily, when the first response is awaited, so that the caller can keep serving other groups' sessions.
         let answers = async move {
             match core.run(|raft| async move { Ok((raft.stream_append(requests).boxed(), raft)) }).await {
-                // It stays awake as long as the session lasts.
+                // Hold a reference to keep the core awake for the whole session.
                 Ok((answers, raft)) => answers
                     .inspect(move |_| {
                         let _held = &raft;
@@ -177,15 +176,15 @@ impl ReplicaHandle for GroupMember {
         over: Option<Term>,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, String>> {
         let leader = self.leader_that_is_over(over);
-        // A replica that still takes itself for the leader has no lease that `give_up` could end.
+        // `give_up` cannot revoke the lease on a replica that still considers itself the leader, so handle that case here.
         if let Some(vote) = leader.filter(|_| self.leads()) {
             if pre {
-                // openraft's answer without the lease. It binds no replica: the vote itself is asked for afterwards.
+                // Compute the response that openraft would give without the lease. A pre-vote is not binding, because the real vote is requested afterward.
                 let last = self.log.state().last.map(raft_log_id);
                 let would = request.last_log_id >= last && request.vote.leader_id.term > vote.leader_id.term;
                 return Box::pin(std::future::ready(Ok(VoteResponse::new(vote, last, would))));
             }
-            // The core takes this as if it had asked the candidate to lead in its place.
+            // Make the core treat the request as a leadership transfer to the candidate.
             request.leadership_transfer = true;
         }
         self.on_core(move |raft| async move {
@@ -203,11 +202,13 @@ impl ReplicaHandle for GroupMember {
         Box::pin(async move {
             // openraft does not check this.
             if snapshot.id.term.0 > vote.leader_id.term {
-                return Err(format!("a snapshot at {} of a leader in term {}", snapshot.id, vote.leader_id.term));
+                return Err(format!("the snapshot at {} has a later term than its leader's term {}", snapshot.id, vote.leader_id.term));
             }
-            // A state that cannot be restored would end this replica's core. If it is refused, the leader tries again.
+
+            // Validate the snapshot first, because a failed restore would stop the Raft core. If the snapshot is rejected here, the leader retries.
             let readable = Arc::clone(&self.machine).restore(&snapshot.machine);
-            readable.map(drop).map_err(|error| format!("a snapshot at {}: {error}", snapshot.id))?;
+            readable.map(drop).map_err(|error| format!("invalid snapshot at {}: {error}", snapshot.id))?;
+
             let last_membership = decode_stored_membership(&snapshot.membership).map_err(|error| error.to_string())?;
             let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(raft_log_id(snapshot.id)), last_membership };
             let snapshot = SnapshotOf::<TypeConfig, Checkpoint> { meta, snapshot };

@@ -1,11 +1,8 @@
-//! One Raft group per partition. The only module that names openraft.
+//! Runs one Raft group per partition. This is the only module that depends on openraft.
 //!
-//! Translates between openraft's types and the log's: a group's Raft log *is* the partition's Kafka log
-//! ([`log_store`]), "flushed" means synced ([`flusher`]), and committed entries fold into a machine ([`applier`]).
+//! It adapts the partition log to openraft. A group's Raft log *is* the partition's Kafka log ([`log_store`]), an entry counts as flushed once it is synced ([`flusher`]), and committed entries are applied to a state machine ([`applier`]).
 //!
-//! Invariants: this voter acknowledges an entry only after the sync that covers it (`acked-is-flushed`). It publishes
-//! what it has applied before it replies to the proposer (`publish-before-reply`). Nothing here decides about a
-//! client's request, or holds a lock across an await.
+//! Invariants: a voter acknowledges an entry only after the sync that covers it (`acked-is-flushed`), and publishes the applied state before it replies to the proposer (`publish-before-reply`). This module makes no decisions about client requests and holds no blocking lock across an await.
 
 pub mod applier;
 pub mod blocking;

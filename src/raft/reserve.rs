@@ -1,4 +1,4 @@
-//! Reserves disk space for entries, on the disk's threads: a new file, or more space, may take as long as a sync.
+//! Reserves disk space for entries. This runs on the disk's thread pool, because creating a file or allocating space can take as long as a sync.
 
 use std::sync::Arc;
 
@@ -6,20 +6,19 @@ use super::blocking::on_disk;
 use crate::log::disk::Lane;
 use crate::log::{Log, LogError, has_reserve_left};
 
-/// What the space is for.
+/// The kind of entry that disk space is reserved for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Clients' records. They leave some of the disk to commands.
+    /// Client records, which must leave part of the disk free for commands.
     Records,
-    /// Commands alone. Those that free space on a full disk are among them.
+    /// State machine commands, including those that free space on a full disk.
     Commands,
 }
 
-/// Reserves space for `bytes` bytes of entries at a log's end ([`Log::reserve`], [`Log::reserve_command`]). Returns at
-/// once if the space is there already, as it is for nearly every entry.
+/// Reserves space for `bytes` bytes of entries at the end of a log ([`Log::reserve`], [`Log::reserve_command`]). Returns immediately if enough space is already reserved, which is the common case.
 ///
 /// # Errors
-/// Those of the log.
+/// Fails if the disk is full or the log is closed or has failed.
 pub async fn reserve(log: &Arc<Log>, bytes: u64, what: Purpose) -> Result<(), LogError> {
     if log.has_reserved(bytes) {
         return Ok(());
@@ -32,7 +31,7 @@ pub async fn reserve(log: &Arc<Log>, bytes: u64, what: Purpose) -> Result<(), Lo
     on_disk(&log.disk(), Lane::Write, make).await.unwrap_or(Err(LogError::Closed))
 }
 
-/// Reserves space on a follower for a coordinator's records that found none, if enough of the reserve is left.
+/// Reserves space for a coordinator's records on a follower whose disk is full, using the disk's emergency reserve if enough of it is left.
 pub(super) async fn reserve_for_coordinator(log: &Arc<Log>, bytes: u64) -> Result<(), LogError> {
     let own = Arc::clone(log);
     let make = move || match has_reserve_left(own.disk().space()?, bytes) {

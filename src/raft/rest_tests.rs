@@ -1,4 +1,4 @@
-//! Groups that rest and wake: no change of leadership, and no read.
+//! Tests that groups hibernate and wake without changing leadership or reading from disk.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use crate::ids::{Offset, Term};
 use crate::log::directory;
 use crate::log::disk::Disk;
 
-/// Longer than openraft's lease.
+/// Sleeps for longer than openraft's lease.
 async fn idle() {
     tokio::time::sleep(Duration::from_millis(1200)).await;
 }
 
 async fn produce(cluster: &Cluster, broker: i32, term: Term, records: std::ops::Range<i64>) {
     for offset in records {
-        let proposed = cluster.propose(broker, term, "a record").await.expect("it leads");
+        let proposed = cluster.propose(broker, term, "a record").await.expect("the broker is the leader");
         assert_eq!(proposed.applied.base_offset, Offset(offset));
     }
 }
 
-/// A group that broker 1 leads.
+/// Starts an idle group that has `records` records and broker 1 as its leader.
 async fn written(brokers: i32, records: i64) -> (Cluster, Term) {
     let cluster = Cluster::start(brokers, brokers).await;
     if brokers == 1 {
@@ -38,17 +38,17 @@ async fn try_rest(cluster: &Cluster, broker: i32) -> bool {
     group.rest().await
 }
 
-/// Has all replicas rest, the leader first.
+/// Hibernates all replicas, starting with the leader.
 async fn rest_all(cluster: &Cluster) {
     for broker in cluster.nodes.keys() {
-        assert!(try_rest(cluster, *broker).await, "broker {broker} rests");
+        assert!(try_rest(cluster, *broker).await, "broker {broker} should hibernate");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_wakes_on_a_cold_log_in_its_term_and_neither_reads_nor_appends() {
-    // With followers, more entries than one request takes.
+    // In the case with followers, write more entries than fit in one AppendEntries request.
     for (brokers, records) in [(1, 100), (3, 1100)] {
         let (cluster, term) = written(brokers, 0).await;
         let proposed = futures::future::join_all((0..records).map(|_| cluster.propose(1, term, "a record"))).await;
@@ -57,13 +57,13 @@ async fn a_leader_wakes_on_a_cold_log_in_its_term_and_neither_reads_nor_appends(
         rest_all(&cluster).await;
         let (leader, disk, dir) = (cluster.group(1), &cluster.nodes[&1].disk, directory(ID));
         for file in disk.list(&dir).expect("the disk works") {
-            disk.set_cold(&format!("{dir}/{}", file.name)).expect("it was listed");
+            disk.set_cold(&format!("{dir}/{}", file.name)).expect("the file was just listed");
         }
         let read = || cluster.nodes.values().map(|node| node.disk.counters().bytes_read).collect::<Vec<_>>();
         let before = (read(), leader.log().state(), leader.members(), disk.ops());
         idle().await;
         assert!(cluster.nodes.keys().all(|broker| cluster.group(*broker).is_resting()));
-        assert_eq!(cluster.serving(), [(1, term)], "it serves at rest");
+        assert_eq!(cluster.serving(), [(1, term)], "a hibernating leader should serve reads");
 
         leader.heartbeat().await;
         assert!(!leader.is_resting());
@@ -88,7 +88,7 @@ async fn a_restarted_leader_that_rests_and_wakes_does_not_lead() {
         cluster.kill(broker).await;
     }
     cluster.boot(1).await;
-    // Its stored vote still says that it leads. It is not asked to stand.
+    // Broker 1's stored vote still names it as the leader. Unregister the replica so that no election is started for it.
     cluster.shut(1);
     let (group, before) = (cluster.group(1), cluster.entries(1));
     for _ in 0..2 {
@@ -128,7 +128,7 @@ async fn a_group_with_a_follower_that_is_behind_stays_awake() {
     produce(&cluster, 1, term, 1..2).await;
     idle().await;
     assert!(!try_rest(&cluster, 1).await);
-    assert!(!try_rest(&cluster, 2).await, "its leader has a session with it");
+    assert!(!try_rest(&cluster, 2).await, "a follower with an open replication session should stay awake");
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,23 +137,23 @@ async fn resting_followers_replace_a_leader_that_is_cut_off_and_it_commits_nothi
     rest_all(&cluster).await;
     cluster.cut(1, 2);
     cluster.cut(1, 3);
-    cluster.until("another leads", |cluster| cluster.leader().is_some_and(|(_, term)| term > old)).await;
+    cluster.until("a new leader is elected", |cluster| cluster.leader().is_some_and(|(_, term)| term > old)).await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 3..5).await;
     assert_eq!(cluster.propose(1, old, "in the old term").await, Err(ProposeError::NotLeader));
     assert_eq!(cluster.serving(), [(leader, term)]);
     cluster.heal();
-    cluster.until("the old leader follows", |cluster| cluster.entries(1) == cluster.entries(leader)).await;
+    cluster.until("the old leader has caught up", |cluster| cluster.entries(1) == cluster.entries(leader)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_does_not_rest_while_answers_to_its_pre_vote_may_come() {
     let (cluster, _) = written(3, 1).await;
     rest_all(&cluster).await;
-    let member = cluster.node(2).groups().here(ID).expect("it is open");
+    let member = cluster.node(2).groups().here(ID).expect("the replica is open");
     let stood = tokio::spawn(async move { member.elect(None).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!try_rest(&cluster, 2).await);
-    stood.await.expect("it ends");
+    stood.await.expect("the election task should not panic");
     assert!(try_rest(&cluster, 2).await);
 }

@@ -1,4 +1,4 @@
-//! The async runtime under openraft: tokio's, with other channels, and a note of each panic.
+//! The async runtime that openraft runs on: tokio with custom channels and per-group panic tracking.
 
 mod mpsc;
 mod watch;
@@ -14,34 +14,34 @@ use openraft_rt_tokio::TokioRuntime;
 use crate::sync::end_broker_on_panic;
 
 tokio::task_local! {
-    /// The health of the group whose task runs here.
+    /// The health of the Raft group that the current task belongs to.
     static HEALTH: Arc<Health>;
 }
 
-/// Whether a task of a group has panicked. Its core does not always notice, and a panicked core says that it runs.
+/// Records whether any task of a Raft group has panicked. The core does not always notice a panic, and the metrics of a panicked core still show it as running.
 #[derive(Debug, Default)]
 pub struct Health(AtomicBool);
 
 impl Health {
-    /// Whether no task of the group has panicked.
+    /// Returns `true` if none of the group's tasks has panicked.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         !self.0.load(Ordering::Relaxed)
     }
 
-    /// Runs `work`, and watches all tasks that it spawns, and that those spawn.
+    /// Runs `work` and records a panic in any task that it spawns, directly or indirectly.
     pub async fn watch<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
         HEALTH.scope(self, work).await
     }
 
-    /// As [`Health::watch`], for all that a task does: a panic in `work` itself counts, too.
+    /// Like [`Health::watch`], but also records a panic in `work` itself. Use this to wrap a whole task.
     pub async fn guard<T>(self: Arc<Self>, work: impl Future<Output = T>) -> T {
         let _breaks = PanicGuard(Arc::clone(&self));
         self.watch(work).await
     }
 }
 
-/// Notes a panic when it is dropped at the end of a task.
+/// Marks the group as unhealthy if it is dropped during a panic.
 struct PanicGuard(Arc<Health>);
 
 impl Drop for PanicGuard {
@@ -52,7 +52,7 @@ impl Drop for PanicGuard {
     }
 }
 
-/// tokio, with other channels.
+/// The tokio runtime with boxed mpsc channels and deterministic watch channels.
 #[derive(Debug)]
 pub struct Ordered(TokioRuntime);
 
@@ -74,7 +74,7 @@ impl AsyncRuntime for Ordered {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // Each async block around it would hold room for another copy, and that of a Raft core is large.
+        // Box the future, because each enclosing async block would reserve space for another copy of it and a Raft core's future is large.
         let future = Box::pin(future);
         let health = HEALTH.try_with(Arc::clone).ok();
         TokioRuntime::spawn(async move {
@@ -148,7 +148,7 @@ mod tests {
         let works = async { Ordered::spawn(async { 7 }).await.unwrap() };
         assert_eq!(Arc::clone(&health).watch(works).await, 7);
         assert!(health.is_whole());
-        // A task of a task, like those that send entries to followers.
+        // Panic in a nested task, such as a task that replicates to a follower.
         let within = async { Ordered::spawn(async move { fails().await }).await.unwrap() };
         assert!(Arc::clone(&health).watch(within).await.is_err());
         assert!(!health.is_whole());

@@ -1,7 +1,6 @@
-//! A group's machine behind its lock, whichever kind it is.
+//! A type-erased, lock-protected state machine.
 //!
-//! [`Group`](super::Group) and openraft's core know no other form, so that they are compiled once, not once for each
-//! kind of machine.
+//! [`Group`](super::Group) and openraft's core only use this trait, so they are compiled once instead of once per state machine type.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,42 +12,42 @@ use crate::machine::transaction_state::TransactionMarks;
 use crate::machine::{Committed, Machine, MachineError};
 use crate::sync::Mutex;
 
-/// A state that was read from a snapshot. Takes the machine's place when it is called.
+/// A state decoded from a snapshot. Calling the closure replaces the state machine's current state with it.
 pub type Restored = Box<dyn FnOnce() + Send>;
 
 /// A [`Machine`] that a group shares with the code that reads its state.
 pub trait SharedMachine: Send + Sync + 'static {
-    /// As [`Machine::apply`].
+    /// Locks the state machine and calls [`Machine::apply`].
     ///
     /// # Errors
-    /// As there.
+    /// Returns the errors of [`Machine::apply`].
     fn apply(&self, entry: Committed<'_>) -> Result<(), MachineError>;
 
-    /// As [`SharedMachine::apply`], but a panic becomes [`MachineError::Bug`], and the lock stays usable.
+    /// Like [`SharedMachine::apply`], but converts a panic into [`MachineError::Bug`] and leaves the lock usable.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the errors of [`Machine::apply`], or [`MachineError::Bug`] on a panic.
     fn apply_or_catch(&self, entry: Committed<'_>) -> Result<(), MachineError>;
 
-    /// As [`Machine::reads_records`].
+    /// Returns whether the state machine needs whole batches rather than only headers. See [`Machine::reads_records`].
     fn reads_records(&self) -> bool;
 
-    /// As [`Machine::log_start`].
+    /// Returns the log start offset. See [`Machine::log_start`].
     fn log_start(&self) -> Offset;
 
-    /// [`Machine::log_start`] and [`Machine::transaction_marks`], under one hold of the lock.
+    /// Returns [`Machine::log_start`] and [`Machine::transaction_marks`], read under a single lock acquisition.
     fn marks(&self) -> (Offset, TransactionMarks);
 
-    /// As [`Machine::snapshot_size_hint`].
+    /// Returns the estimated size of a snapshot. See [`Machine::snapshot_size_hint`].
     fn snapshot_size_hint(&self) -> u64;
 
-    /// The machine's snapshot, and its log start at the same moment.
+    /// Returns a snapshot of the state machine and the log start offset at the time of the snapshot.
     fn snapshot(&self) -> (Bytes, Offset);
 
-    /// Reads a snapshot, and changes nothing yet.
+    /// Decodes a snapshot. The state machine is unchanged until the returned closure is called.
     ///
     /// # Errors
-    /// As [`Machine::restore`].
+    /// Returns the errors of [`Machine::restore`].
     fn restore(self: Arc<Self>, snapshot: &[u8]) -> Result<Restored, MachineError>;
 }
 

@@ -1,6 +1,6 @@
-//! Group commit across logs: the small flushes of all logs that wait share one frame of the write-ahead log.
+//! Group commit across logs: pending small flushes of all logs are batched into one write-ahead log frame.
 //!
-//! One job writes frames, one after the other. What arrives meanwhile goes with the next, without a timer.
+//! A single job writes the frames in sequence. Flushes that arrive during a write go into the next frame, without a timer.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,20 +17,19 @@ use crate::log::wal::Wal;
 use crate::metrics::Metrics;
 use crate::sync::Mutex;
 
-/// A frame takes no more logs when it has so many bytes: the first of them wait for all.
+/// No more logs are added to a frame once it reaches this size, because every log in a frame waits for the whole frame.
 const FRAME_BYTES: u64 = 1 << 20;
-/// Frames that one job writes before it goes to the back of the disk's queue.
+/// The number of frames that one job writes before it requeues itself on the disk.
 const FRAMES_PER_JOB: u32 = 64;
 
-/// Under load, one in so many calls of [`SmallFlushes::tidy`] drains. Only a sync tells that the kernel could not write a
-/// segment's pages back, which it tries after half a minute. It also bounds how long deleted records stay in the files.
+/// Under load, the WAL is drained on every Nth call to [`SmallFlushes::tidy`]. The kernel writes back a segment's dirty pages after about 30 seconds, and only a sync reveals that a writeback failed. Draining also bounds how long deleted records remain in the WAL files.
 const DRAIN_EVERY: u32 = 30;
 
-/// A flush that has begun.
+/// A flush in progress.
 pub(super) struct Flush<T> {
     pub(super) plan: FlushPlan,
     pub(super) bytes: u64,
-    /// The appends that wait for it.
+    /// The appends that are waiting for this flush.
     pub(super) waiting: T,
 }
 
@@ -40,18 +39,18 @@ pub(super) trait DirtyLog: Send + Sync + 'static {
 
     /// Begins a flush, if there is anything to sync.
     fn begin(self: &Arc<Self>) -> Option<Flush<Self::Waiting>>;
-    /// Has another job sync the log's own files, and end the flush.
+    /// Schedules a separate job that syncs the log's segment files and completes the flush.
     fn sync_alone(self: Arc<Self>, flush: Flush<Self::Waiting>);
-    /// Ends a flush that the write-ahead log has taken.
+    /// Completes a flush that was written to the write-ahead log.
     fn written(self: Arc<Self>, flush: Flush<Self::Waiting>, outcome: io::Result<()>);
 }
 
-/// The logs that wait for the write-ahead log.
+/// The queue of logs that are waiting to be flushed through the write-ahead log.
 pub(super) struct SmallFlushes<L> {
     wal: Wal,
     disk: Arc<dyn Disk>,
     metrics: Arc<Metrics>,
-    /// Ends the process, with a reason.
+    /// Terminates the process with the given reason.
     die: Box<dyn Fn(String) + Send + Sync>,
     queue: Mutex<Queue<L>>,
     /// Whether a frame was written since the last [`SmallFlushes::tidy`].
@@ -132,6 +131,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
         if flushes.is_empty() {
             return;
         }
+
         let began = Instant::now();
         let mut plans: Vec<_> = flushes.iter_mut().map(|(_, flush)| &mut flush.plan).collect();
         let written = self.or_die(|wal| wal.write(&mut plans));
@@ -139,6 +139,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
             self.is_busy.store(true, Ordering::Relaxed);
             self.metrics.flushed_to_wal(began.elapsed(), bytes);
         }
+
         for (log, flush) in flushes {
             match &written {
                 Ok(true) => log.written(flush, Ok(())),
@@ -149,10 +150,10 @@ impl<L: DirtyLog> SmallFlushes<L> {
     }
 
     fn or_die<T>(&self, work: impl FnOnce(&Wal) -> io::Result<T>) -> io::Result<T> {
-        work(&self.wal).inspect_err(|error| (self.die)(format!("the write-ahead log: {error}")))
+        work(&self.wal).inspect_err(|error| (self.die)(format!("the write-ahead log failed: {error}")))
     }
 
-    /// Lets go of removed segments, and drains and erases the write-ahead log if nothing was written since the last call.
+    /// Releases removed segments. Also drains and erases the write-ahead log if nothing was written since the last call.
     pub(super) fn tidy(self: &Arc<Self>) {
         let is_busy = self.is_busy.swap(false, Ordering::Relaxed);
         if self.wal.is_erased() || self.is_tidying.swap(true, Ordering::Relaxed) {
@@ -167,13 +168,13 @@ impl<L: DirtyLog> SmallFlushes<L> {
         });
     }
 
-    /// Waits until the write-ahead log has no records of a partition whose flushes have ended.
+    /// Waits until the write-ahead log has no records for a partition. The partition's flushes must already be stopped.
     pub(super) async fn forget(self: &Arc<Self>, partition: PartitionId) -> io::Result<()> {
         if !self.wal.has_records_of(partition) {
             return Ok(());
         }
         let this = Arc::clone(self);
-        // One drain does for all partitions that are closed together.
+        // Check again on the disk thread, because one drain covers all partitions that are closed together.
         let drain = move || if this.wal.has_records_of(partition) { this.or_die(Wal::drain) } else { Ok(()) };
         on_disk(&self.disk, Lane::Background, drain).await.map_err(io::Error::other)?
     }
@@ -182,7 +183,7 @@ impl<L: DirtyLog> SmallFlushes<L> {
         &self.wal
     }
 
-    /// See [`Wal::close`].
+    /// Closes the write-ahead log with [`Wal::close`]. An error is fatal to the process.
     pub(super) fn close(&self) -> io::Result<()> {
         self.or_die(Wal::close)
     }

@@ -1,4 +1,4 @@
-//! openraft's own storage suite over the log store, and a group with one voter through restarts.
+//! Runs openraft's storage test suite against the log store, and tests a single-voter group across restarts.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -38,7 +38,7 @@ use crate::protocol::compression::Compression;
 use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
 use crate::sync::{Mutex, order};
 
-/// The suite makes its node ids from numbers.
+/// openraft's test suite creates node ids from integers.
 impl From<u64> for ReplicaId {
     fn from(number: u64) -> Self {
         Self { broker: BrokerId(1), incarnation: Incarnation(number) }
@@ -75,7 +75,7 @@ fn open(disk: &MemDisk, config: LogConfig) -> Parts {
 
 struct Builder;
 
-/// Takes anything: the suite is about the log store, and applies entries that are not in it, which the applier refuses.
+/// A state machine that accepts any entry. The suite tests the log store and applies entries that are not in the log, which the real applier rejects.
 #[derive(Default)]
 struct AnyMachine {
     last: Option<RaftLogId>,
@@ -137,8 +137,7 @@ impl RaftStateMachine<TypeConfig> for AnyMachine {
     }
 }
 
-/// The log store, with the checkpoint that installing a snapshot would have written. The suite purges beyond the log's
-/// end, which the log refuses without a checkpoint for that very point.
+/// Wraps the log store to write the checkpoint that installing a snapshot would have written. The suite purges beyond the end of the log, which the log only allows if it has a checkpoint at that exact position.
 struct SuiteStore {
     store: LogStore,
     log: Arc<Log>,
@@ -255,7 +254,7 @@ async fn live_as(disk: &MemDisk, fresh: fn() -> PartitionMachine) -> Life {
     Life { group, machine, seen, journal }
 }
 
-/// Founds a group with one voter, or goes on with it.
+/// Bootstraps a single-voter group, or resumes it if it already exists.
 fn found(store: &LogStore, me: ReplicaId) -> io::Result<()> {
     store.bootstrap(me, &BTreeSet::from([me]), None)
 }
@@ -285,7 +284,7 @@ async fn a_group_of_one_keeps_what_it_acknowledged_through_kills_and_power_cuts(
     for round in 0..12 {
         let life = live(&disk).await;
         let term = life.group.term().unwrap();
-        assert!(term > last_term, "each life leads in a term of its own");
+        assert!(term > last_term, "each restart should start a new term");
         last_term = term;
         assert_eq!(life.seen.0.lock().unwrap().next_offset, Offset(next), "round {round}");
         for n in 0..7 {
@@ -350,16 +349,16 @@ async fn moving_log_start_lets_the_log_be_purged() {
     let start = PartitionCommand::LogStart(Offset(30)).encode();
     propose(&life, term, Command::Machine(start)).await.unwrap();
     life.group.purge().await;
-    // The core purges after this returns, but before it takes the next proposals.
+    // The purge is asynchronous, but the core performs it before it handles later proposals.
     for _ in 0..50 {
         propose(&life, term, batch("z")).await.unwrap();
         if life.group.log().state().purged.is_some() {
             break;
         }
     }
-    let purged = life.group.log().state().purged.expect("the cut has moved");
+    let purged = life.group.log().state().purged.expect("the log has been purged");
     let first = life.group.log().local_log_start_offset();
-    assert!(first > Offset(0) && first <= Offset(30), "kept from {first}, cut at {purged}");
+    assert!(first > Offset(0) && first <= Offset(30), "the log starts at {first} and is purged up to {purged}");
     let disk = disk.crash_process();
     let again = live(&disk).await;
     assert_eq!(again.machine.lock().log_start(), Offset(30));
@@ -391,7 +390,7 @@ async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_
         let start = PartitionCommand::LogStart(Offset(end.0 - 10)).encode();
         propose(&life, term, Command::Machine(start)).await.unwrap();
         life.group.purge().await;
-        // The core purges after this returns, but before it takes the next proposals.
+        // The purge is asynchronous, but the core performs it before it handles later proposals.
         for _ in 0..5 {
             propose(&life, term, keyed(Some("key"), "behind")).await.unwrap();
         }
@@ -406,7 +405,7 @@ async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_
     let (state, kept) = (life.machine.lock().snapshot_size_hint(), life.group.log().segments());
     assert!(
         snapshots >= 2 && snapshots <= 2 * log_bytes / state + 6,
-        "{snapshots} for {log_bytes} of log, {state} of state"
+        "{snapshots} snapshots for {log_bytes} bytes of log and {state} bytes of state"
     );
     let kept: u64 = kept.iter().map(|segment| segment.size_bytes).sum();
     assert!(kept < 3 * state + 4 * 2048, "{kept} bytes of log are kept");
@@ -422,15 +421,15 @@ fn a_log_is_taken_over_by_a_later_incarnation_of_its_only_voter_and_by_no_other_
     let last = || parts.log.state().last.map(|last| last.index.0);
     found(&store, replica(1, 5)).unwrap();
     found(&store, replica(1, 5)).unwrap();
-    assert_eq!(last(), Some(0), "written once");
+    assert_eq!(last(), Some(0), "the initial membership should be written only once");
     let refused = found(&store, replica(1, 4)).unwrap_err();
-    assert!(refused.to_string().contains("none of the voters"), "{refused}");
+    assert!(refused.to_string().contains("is not a voter"), "{refused}");
     found(&store, replica(2, 9)).unwrap();
-    assert_eq!(last(), Some(0), "another broker's replica waits to be told");
+    assert_eq!(last(), Some(0), "a replica on another broker should wait for the leader");
     found(&store, replica(1, 6)).unwrap();
     found(&store, replica(1, 6)).unwrap();
     assert_eq!(last(), Some(1));
-    assert!(found(&store, replica(1, 5)).is_err(), "who was replaced does not come back");
+    assert!(found(&store, replica(1, 5)).is_err(), "a replaced incarnation should be rejected");
 }
 
 #[tokio::test]
@@ -439,7 +438,7 @@ async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
     let life = live(&disk).await;
     let term = life.group.term().unwrap();
     let mut next = 0;
-    // Until the last segment, which no checkpoint covers, has some entries.
+    // Write until the last segment, which no checkpoint covers, has several entries.
     while next < 20 || life.group.log().segments().last().unwrap().size_bytes < 1200 {
         propose(&life, term, batch(&"r".repeat(300))).await.unwrap();
         next += 1;
@@ -452,7 +451,7 @@ async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
     disk.flip_bit(&format!("{dir}/{name}"), 500, 2).unwrap();
     let group = Journal::inspect(&disk).unwrap().remove(&ID).unwrap();
     let examined = crate::log::repair::examine(&disk, &group, ID).unwrap();
-    let lost = examined.behind_checkpoint().expect("a restart would have folded it").damage.clone();
+    let lost = examined.behind_checkpoint().expect("the corrupt entry is after the checkpoint").damage.clone();
     examined.apply(&disk).unwrap();
     let life = live(&disk).await;
     assert_eq!(life.seen.0.lock().unwrap().next_offset, Offset(next), "{lost}");
@@ -460,7 +459,7 @@ async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
     assert_eq!(propose(&life, term, batch("on")).await.unwrap().applied.base_offset, Offset(next));
 }
 
-/// A machine that panics at a command.
+/// A state machine that panics when it applies a command.
 #[derive(Default)]
 struct Buggy(u64);
 
@@ -512,7 +511,7 @@ async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
     while group.member().standing().alive {
         tokio::task::yield_now().await;
     }
-    assert!(machine.lock().0 > 0, "the lock is not broken");
+    assert!(machine.lock().0 > 0, "the lock should not be poisoned");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! openraft's type configuration, and the stored forms of votes and memberships.
+//! The openraft type configuration, and the storage encoding of votes and memberships.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,28 +11,27 @@ use openraft::vote::RaftLeaderId;
 use crate::ids::{BrokerId, Incarnation, LogId, Offset, RaftIndex, ReplicaId, Term};
 use crate::log::entry::EntrySummary;
 
-/// What a leader proposes, and what the applier is handed once the entry is committed.
+/// The application payload of a Raft entry, as proposed by a leader or passed to the applier after commit.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// One whole v2 record batch. The log overwrites its base offset and leader epoch.
     Records(Bytes),
-    /// One whole batch as the leader stamped it. If this replica would stamp another offset or epoch, it stops.
+    /// One whole batch with the offset and epoch that the leader assigned. The replica stops if it would assign a different offset or epoch.
     Replicated(Bytes),
-    /// A machine's own command: an entry without records.
+    /// A state machine command, stored as an entry without records.
     Machine(Bytes),
-    /// A command that was decided for this index and base offset. At any other place a blank is stored instead: an
-    /// entry that the decision rests on was refused, or another entry came first.
+    /// A command that is only valid at the given index and base offset. If it would land elsewhere, a blank entry is stored instead. That happens when an entry that the command depends on was rejected, or when another entry was appended first.
     Conditional(RaftIndex, Offset, Placed),
-    /// An entry as read back for applying: its header, never its records.
+    /// An entry read back from the log to be applied. Contains the batch header but not the records.
     Stored(Box<EntrySummary>),
 }
 
-/// What [`Command::Conditional`] places.
+/// The payload of a [`Command::Conditional`].
 #[derive(Clone, Debug)]
 pub enum Placed {
-    /// As [`Command::Records`].
+    /// A record batch, as in [`Command::Records`].
     Records(Bytes),
-    /// As [`Command::Machine`].
+    /// A state machine command, as in [`Command::Machine`].
     Machine(Bytes),
 }
 
@@ -47,20 +46,20 @@ impl fmt::Display for Command {
     }
 }
 
-/// The answer to a proposal once it is applied.
+/// The result of applying a proposal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// The offset of the entry's first record; of the next record if the entry has none.
+    /// The offset of the entry's first record, or of the next record if the entry has no records.
     pub base_offset: Offset,
-    /// Whether the entry is blank. A [`Command::Conditional`] that did not get its place is stored as one.
+    /// Whether the entry is blank. A [`Command::Conditional`] that did not land at its expected position is stored as a blank entry.
     pub is_blank: bool,
 }
 
-/// Calls a closure with a proposal's outcome, on the task that applied the entry: no other task has to wake up.
+/// A responder that calls a closure with a proposal's outcome. The closure runs on the task that applied the entry, which avoids waking another task.
 pub struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Callback<T> {
-    /// A responder that calls `done`.
+    /// Creates a responder that calls `done`.
     pub fn new(done: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Box::new(done))
     }
@@ -72,10 +71,10 @@ impl<T: 'static> openraft::raft::responder::Responder<TypeConfig, T> for Callbac
     }
 }
 
-/// The async runtime under openraft: tokio, with the group's seed as the only randomness, so that simulations repeat.
+/// The async runtime for openraft: tokio, with the group's seed as the only source of randomness so that simulations are reproducible.
 pub type Runtime = openraft_rt::deterministic_rng::DeterministicRng<super::runtime::Ordered>;
 
-/// openraft's types as Ottla uses them. One leader per term (`leader_id_std`): the term is the Kafka leader epoch.
+/// Ottla's openraft type configuration. `leader_id_std` allows only one leader per term, so the term can serve as the Kafka leader epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
@@ -114,13 +113,13 @@ pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 /// A membership with the log id that set it.
 pub type RaftStoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 
-/// Our log id from openraft's.
+/// Converts an openraft log id to a [`LogId`].
 #[must_use]
 pub fn log_id(id: &RaftLogId) -> LogId {
     LogId { term: Term(**id.committed_leader_id()), index: RaftIndex(id.index()) }
 }
 
-/// openraft's log id from ours.
+/// Converts a [`LogId`] to an openraft log id.
 #[must_use]
 pub fn raft_log_id(id: LogId) -> RaftLogId {
     RaftLogId::new_term_index(id.term.0, id.index.0)
@@ -128,10 +127,10 @@ pub fn raft_log_id(id: LogId) -> RaftLogId {
 
 const VOTE_FORMAT: u8 = 1;
 const MEMBERSHIP_FORMAT: u8 = 1;
-/// More voters than any group will have; a stored membership that claims more is damaged.
+/// An upper bound on a group's member count. A stored membership with a higher count is corrupt.
 const MEMBERS_MAX: usize = 4096;
 
-/// A vote's stored form.
+/// Encodes a vote for storage.
 #[must_use]
 pub fn encode_vote(vote: &RaftVote) -> Bytes {
     let mut out = BytesMut::with_capacity(22);
@@ -142,10 +141,10 @@ pub fn encode_vote(vote: &RaftVote) -> Bytes {
     out.freeze()
 }
 
-/// Reads back [`encode_vote`].
+/// Decodes a vote written by [`encode_vote`].
 ///
 /// # Errors
-/// `InvalidData` when the bytes are not a vote: the replica has forgotten and must not open its group.
+/// Returns `InvalidData` if the bytes are not a valid vote. The replica has then lost its vote and must not open its group.
 pub fn decode_vote(mut bytes: &[u8]) -> io::Result<RaftVote> {
     if bytes.len() != 22 || bytes.get_u8() != VOTE_FORMAT {
         return Err(damaged("vote"));
@@ -156,7 +155,7 @@ pub fn decode_vote(mut bytes: &[u8]) -> io::Result<RaftVote> {
     Ok(RaftVote { leader_id, committed: bytes.get_u8() == 1 })
 }
 
-/// A membership's stored form: its voter sets, then all its nodes.
+/// Encodes a membership for storage: the voter sets, followed by all nodes.
 #[must_use]
 pub fn encode_membership(membership: &RaftMembership) -> Bytes {
     let mut out = BytesMut::new();
@@ -172,10 +171,10 @@ pub fn encode_membership(membership: &RaftMembership) -> Bytes {
     out.freeze()
 }
 
-/// Reads back [`encode_membership`].
+/// Decodes a membership written by [`encode_membership`].
 ///
 /// # Errors
-/// `InvalidData` when the bytes are not a membership.
+/// Returns `InvalidData` if the bytes are not a valid membership.
 pub fn decode_membership(mut bytes: &[u8]) -> io::Result<RaftMembership> {
     if bytes.is_empty() || bytes.get_u8() != MEMBERSHIP_FORMAT {
         return Err(damaged("membership"));
@@ -222,7 +221,7 @@ fn get_replica(bytes: &mut &[u8]) -> ReplicaId {
 }
 
 fn damaged(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("stored {what} is damaged"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("stored {what} is corrupt"))
 }
 
 #[cfg(test)]
@@ -252,7 +251,7 @@ mod tests {
         let bytes = encode_membership(&membership);
         assert_eq!(decode_membership(&bytes).unwrap(), membership);
         for cut in 0..bytes.len() {
-            assert!(decode_membership(&bytes[..cut]).is_err(), "cut at {cut}");
+            assert!(decode_membership(&bytes[..cut]).is_err(), "truncated at {cut}");
         }
     }
 }

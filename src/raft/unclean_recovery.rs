@@ -1,8 +1,6 @@
-//! Restarts a group from one replica's log, as its only voter: the only unclean recovery, on an operator's word.
+//! Restarts a group from one replica's log, with that replica as the only voter. This is the only form of unclean recovery, and an operator must request it.
 //!
-//! The replica gets a new incarnation, so that no peer takes it for the old one. Its term is far above any that the
-//! lost majority can have reached, so that clients and brokers that heard of later terms follow it. All entries of its
-//! log count as committed from then on, whether they were or not. Entries that only lost replicas had are gone.
+//! The replica gets a new incarnation so that peers do not mistake it for the old one. Its term jumps far above any term that the lost majority could have reached, so that clients and brokers that have seen later terms still accept it as the leader. All entries in its log are then treated as committed, whether or not they were before. Entries that existed only on the lost replicas are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,10 +16,10 @@ use crate::log::entry::{Body, NewEntry, RaftEntryKind};
 use crate::log::journal::Journal;
 use crate::log::{Log, LogError};
 
-/// Terms that are skipped: the lost majority may have held elections without this replica.
+/// The number of terms to skip, because the lost majority may have held elections without this replica.
 const TERMS_PASSED_OVER: u64 = 1000;
 
-/// Returns the vote for itself with which a replica goes on, and its term.
+/// Returns the encoded self-vote with which a replica recovers as the only voter, and the vote's term.
 pub(super) fn vote_alone(journal: &Journal, log: &Log, me: ReplicaId) -> io::Result<(Bytes, Term)> {
     let id = log.id();
     let voted = journal.group(id).vote.map(|vote| decode_vote(&vote)).transpose()?;
@@ -30,7 +28,7 @@ pub(super) fn vote_alone(journal: &Journal, log: &Log, me: ReplicaId) -> io::Res
     let term = voted.max(last) + TERMS_PASSED_OVER;
     if Term(term) > Term::MAX {
         return Err(io::Error::other(format!(
-            "no terms are left to pass over in {id}: it is in term {}",
+            "cannot recover {id}: its term {} is too close to the maximum term",
             voted.max(last)
         )));
     }
@@ -45,27 +43,26 @@ pub(super) fn only_voter_membership(me: ReplicaId) -> io::Result<Body> {
     Ok(Body::Raft { kind: RaftEntryKind::Membership, body })
 }
 
-/// Returns the voters that a membership entry names: two sets while they change.
+/// Decodes the voters of a membership entry. There are two sets during joint consensus.
 ///
 /// # Errors
-/// If it is not a membership.
+/// Fails if `body` is not a valid membership.
 pub fn logged_voters(body: &[u8]) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
     Ok(decode_membership(body)?.get_joint_config().clone())
 }
 
-/// Returns the voters that a checkpoint names: two sets while they change.
+/// Decodes the voters of a checkpoint's membership. There are two sets during joint consensus.
 ///
 /// # Errors
-/// If it is not a membership.
+/// Fails if `stored` is not a valid membership.
 pub fn stored_voters(stored: &[u8]) -> io::Result<Vec<BTreeSet<ReplicaId>>> {
     Ok(decode_stored_membership(stored)?.membership().get_joint_config().clone())
 }
 
-/// Makes `me` the only voter of a log's group, and appends `commands` after that. All is durable on return. Nothing
-/// else may use the log meanwhile. Blocks.
+/// Makes `me` the only voter of the log's group and then appends `commands`. Blocks until all changes are durable. The caller must have exclusive access to the log.
 ///
 /// # Errors
-/// If the disk fails, or no terms are left.
+/// Fails on a disk error, or if the new term would exceed the maximum.
 pub fn recover_as_only_voter(
     log: &Log,
     journal: &Arc<Journal>,
@@ -74,9 +71,10 @@ pub fn recover_as_only_voter(
 ) -> io::Result<LogId> {
     let (vote, term) = vote_alone(journal, log, me)?;
     let (tell, done) = std::sync::mpsc::channel();
-    // The vote comes first: a log must not hold a later term than its replica has voted in.
+    // Persist the vote first, because the log must not contain a term later than the replica's vote.
     journal.put_vote(log.id(), vote, Box::new(move |outcome| drop(tell.send(outcome))));
     done.recv().map_err(io::Error::other)??;
+
     let first = log.state().last.map_or(RaftIndex(0), |last| last.index.next());
     let commands = commands.into_iter().map(|body| Body::Raft { kind: RaftEntryKind::Command, body });
     let bodies: Vec<Body> = std::iter::once(only_voter_membership(me)?).chain(commands).collect();
@@ -87,6 +85,7 @@ pub fn recover_as_only_voter(
     let other = |error: LogError| io::Error::other(error);
     let last = log.append(&entries).map_err(other)?.last;
     log.close_cleanly().map_err(other)?;
+
     let (tell, done) = std::sync::mpsc::channel();
     journal.sync(Box::new(move |outcome| drop(tell.send(outcome))));
     done.recv().map_err(io::Error::other)??;

@@ -22,18 +22,18 @@ impl Liveness {
     /// Why `candidate` gets no vote now: another broker leads the group, or may believe that it does.
     #[must_use]
     pub fn refuses(&self, group: PartitionId, candidate: BrokerId, now: Duration) -> Option<&'static str> {
-        let Some(state) = self.groups.get(&group) else { return Some("the group is not open here") };
+        let Some(state) = self.groups.get(&group) else { return Some("the group is not open on this broker") };
         if state.is_alone(self.me) {
             return None;
         }
         if now < self.started + PROMISE {
-            return Some("this broker has just started, and may have promised a leader to elect no other");
+            return Some("this broker has just started and may have promised a leader not to vote for another candidate");
         }
         if candidate != self.me && self.has_lease(group, now) {
-            return Some("this broker leads the group");
+            return Some("this broker is the leader of the group");
         }
         let leads = |(broker, peer): (&BrokerId, &Peer)| *broker != candidate && peer.has_promise(group, now);
-        self.peers.iter().any(leads).then_some("the group has a leader that this broker hears")
+        self.peers.iter().any(leads).then_some("the group has a leader that this broker can reach")
     }
 
     /// Notes that the replica here is about to vote in `term`, for itself or for another. From now on it agrees to no

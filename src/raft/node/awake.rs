@@ -1,14 +1,14 @@
-//! The groups whose replica here does not rest. Nothing changes in the others, so the node does not look at them.
+//! Tracks the groups whose local replica is awake. Hibernating groups do not change, so the node does not poll them.
 
 use std::collections::BTreeMap;
 
 use crate::ids::PartitionId;
 use crate::sync::Mutex;
 
-/// A replica that has begun to rest is listed so often still: what changed before must be seen.
+/// The number of times a replica is still polled after it hibernates, so that its last changes are not missed.
 const LAST_LOOKS: u8 = 2;
 
-/// Each group with the looks that it has left, if it rests.
+/// The groups to poll. The value is the number of remaining polls for a hibernating group, and `None` for a group that is awake.
 #[derive(Default)]
 pub(in crate::raft) struct Awake(Mutex<BTreeMap<PartitionId, Option<u8>>>);
 
@@ -17,12 +17,12 @@ impl Awake {
         self.0.lock().insert(group, None);
     }
 
-    /// Notes that a replica rests, or has stopped.
+    /// Records that a replica has hibernated or stopped.
     pub(in crate::raft) fn rests(&self, group: PartitionId) {
         self.0.lock().insert(group, Some(LAST_LOOKS));
     }
 
-    /// Returns the groups for the next look.
+    /// Returns the groups to poll next.
     pub(super) fn next_look(&self) -> Vec<PartitionId> {
         let mut groups = self.0.lock();
         groups.retain(|_, left| *left != Some(0));

@@ -1,8 +1,6 @@
-//! Sends this broker's beats to the others.
+//! Sends this broker's heartbeats to its peers.
 //!
-//! No other work delays beats, which have a thread of their own
-//! ([`BeatThread`](crate::raft::transport::beats::BeatThread)). But a broker whose other work stands still sends none,
-//! so that others lead its groups, and a broker whose beats stand still ends.
+//! Heartbeats run on a dedicated thread ([`BeatThread`](crate::raft::transport::beats::BeatThread)) so that other work cannot delay them. If the main runtime stalls, the broker stops sending heartbeats so that other brokers take over its groups. If the heartbeat thread stalls, the broker exits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,23 +18,22 @@ use crate::raft::liveness::{Ack, BEAT_EVERY, LEASE, Reached};
 use crate::raft::transport::{proto, wire};
 use crate::sync::broken;
 
-/// A new claim is told at once, but beats are at least this far apart.
+/// The minimum interval between heartbeats. A new leadership claim triggers a heartbeat ahead of the regular schedule.
 const BEAT_AGAIN_AFTER: Duration = Duration::from_millis(5);
-/// With this many claims, new ones are told half as often: the receiver of a beat looks at all of them.
+/// The minimum heartbeat interval grows by one step for every this many claims, because the receiver checks all claims in each heartbeat.
 const CLAIMS_MANY: u32 = 250;
-/// The broker sends no beats after this many rounds in which its other work stood still. Others then lead its groups.
-/// Rounds are counted, not time, since the whole process may have stood still.
+/// The broker stops sending heartbeats after the main runtime has stalled for this many heartbeat rounds, so that other brokers take over its groups. The limit is in rounds rather than time because the whole process may have been paused.
 const WORK_STILL_MAX: u32 = 10;
-/// The broker ends after this many looks of the failure detector without a beat: it neither hears nor is heard.
+/// The broker exits after this many failure detector ticks without a heartbeat round, because it can then neither send nor receive heartbeats.
 const BEATS_STILL_MAX: u32 = 100;
 
-/// Which peers get a beat, and when.
+/// Decides which peers get a heartbeat, and when.
 struct BeatSchedule {
     next: Instant,
     last: Instant,
-    /// How many beats to a peer are not answered yet.
+    /// The number of unacknowledged heartbeats to each peer.
     under_way: BTreeMap<BrokerId, u32>,
-    /// Peers that have to be told something before the next round.
+    /// The peers that need an update before the next regular round.
     early: BTreeSet<BrokerId>,
 }
 
@@ -45,8 +42,7 @@ impl BeatSchedule {
         Self { next: now, last: now, under_way: BTreeMap::new(), early: BTreeSet::new() }
     }
 
-    /// Returns the peers that get a beat now, and whether it is time for a full round. Between rounds, a peer that has
-    /// not answered its last beat gets none: news for it gathers meanwhile.
+    /// Returns the peers that are due a heartbeat, and whether this is a regular round. Between rounds, a peer with an unacknowledged heartbeat is skipped, and its updates accumulate.
     fn due(&mut self, now: Instant, peers: &[BrokerId]) -> (Vec<BrokerId>, bool) {
         let is_round = now >= self.next;
         let is_due = |peer: &BrokerId| is_round || (self.early.contains(peer) && !self.under_way.contains_key(peer));
@@ -71,7 +67,7 @@ impl BeatSchedule {
         }
     }
 
-    /// When the next beat is due, if this broker has `claims` claims.
+    /// Returns when the next heartbeat is due, given the number of groups that this broker claims.
     fn wake(&self, claims: usize) -> Instant {
         if self.early.iter().all(|peer| self.under_way.contains_key(peer)) {
             return self.next;
@@ -82,7 +78,7 @@ impl BeatSchedule {
 }
 
 impl Node {
-    /// Sends beats until the future is dropped.
+    /// Sends heartbeats until the future is dropped.
     pub(super) async fn send_beats(self: Arc<Self>) {
         let (mut beats, mut rounds, mut work) =
             (JoinSet::new(), BeatSchedule::new(Instant::now()), Watchdog::default());
@@ -93,9 +89,10 @@ impl Node {
             if is_round {
                 self.beat_rounds.fetch_add(1, Ordering::Relaxed);
                 is_still = work.still(self.work_turns.load(Ordering::Relaxed)) >= WORK_STILL_MAX;
-                // If a thread of the other runtime is blocked while the rest sleep, this wakes one for I/O and timers.
+                // If one thread of the main runtime is blocked while the others are parked, spawning a task wakes one of them to drive I/O and timers.
                 self.work().spawn(async {});
             }
+
             for peer in due {
                 let node = Arc::clone(&self);
                 beats.spawn(async move {
@@ -105,6 +102,7 @@ impl Node {
                     peer
                 });
             }
+
             let claims = self.liveness().claims_count();
             tokio::select! {
                 biased;
@@ -115,15 +113,15 @@ impl Node {
         }
     }
 
-    /// Notes that the broker's other work goes on, and checks that its beats do.
+    /// Records that the main runtime is making progress, and checks that the heartbeat thread is not stalled.
     pub(super) fn turn(&self, beats: &mut Watchdog, is_look: bool) {
         self.work_turns.fetch_add(1, Ordering::Relaxed);
         if is_look && self.has_peers() && beats.still(self.beat_rounds.load(Ordering::Relaxed)) == BEATS_STILL_MAX {
-            broken("the thread that sends beats stands still");
+            broken("the heartbeat thread has stalled");
         }
     }
 
-    /// The runtime of the broker's other work.
+    /// Returns the broker's main runtime.
     fn work(&self) -> Handle {
         self.work.clone().unwrap_or_else(Handle::current)
     }
@@ -137,7 +135,8 @@ impl Node {
         let mut client = link.liveness();
         let beat = proto::BeatRequest { is_disk_full: self.full_disks.get(self.me), ..wire::put_beat(self.me, beat) };
         let call = client.beat(link.request(beat));
-        // An answer that comes later than this gives no lease.
+
+        // A response that arrives after the lease duration cannot grant a lease, so stop waiting then.
         match timeout(LEASE, call).await {
             Ok(Ok(reply)) => match wire::ack(&reply.into_inner()) {
                 Ok(Ack { by: Some((found, _)), .. }) if found != to => link.reject_heartbeat_connection(found),
@@ -146,30 +145,30 @@ impl Node {
                     let reached = self.liveness().acked(to, ack, now);
                     self.follow_up(to, reached);
                 }
-                Err(error) => tracing::warn!(peer = to.0, %error, "an answer to a heartbeat cannot be read"),
+                Err(error) => tracing::warn!(peer = to.0, %error, "failed to decode a heartbeat response"),
             },
             Ok(Err(status)) => {
                 link.heartbeat_refused(&status);
                 match status.code() {
                     tonic::Code::FailedPrecondition => self.say_stranger(to, &status),
-                    _ => tracing::debug!(peer = to.0, %status, "a beat was not answered"),
+                    _ => tracing::debug!(peer = to.0, %status, "heartbeat failed"),
                 }
             }
             Err(_) => {}
         }
     }
 
-    /// Does what follows from an ack, on the runtime of the broker's other work.
+    /// Schedules the work triggered by a heartbeat acknowledgment on the main runtime.
     fn follow_up(self: Arc<Self>, peer: BrokerId, reached: Reached) {
         if reached != Reached::default() {
             let node = Arc::clone(&self);
             self.work().spawn(async move { node.reach(peer, reached) });
         }
-        // A task that is queued already sees what this ack has changed, too.
+        // If a refresh task is already queued, it will also see the effects of this acknowledgment.
         if !self.served().pending.is_empty() && !self.looks_at_pending.swap(true, Ordering::Relaxed) {
             self.work().spawn(async move {
                 self.looks_at_pending.store(false, Ordering::Relaxed);
-                // A leader that has just been elected serves from here on.
+                // A newly elected leader starts serving here, once the acknowledgments give it a lease.
                 let pending = self.served().pending.clone();
                 pending.into_iter().for_each(|group| self.refresh(group));
             });
@@ -195,7 +194,7 @@ mod tests {
         assert_eq!(rounds.wake(0), soon);
         assert_eq!(rounds.wake(1_000), began + BEAT_AGAIN_AFTER * 5);
         assert_eq!(rounds.due(soon, &PEERS), (vec![PEERS[0]], false));
-        // The other peer is told when it has answered, or with the next round, which waits for no answer.
+        // The second peer gets the update after it responds, or in the next regular round, which does not wait for responses.
         assert_eq!(rounds.wake(0), began + BEAT_EVERY);
         rounds.answered(PEERS[1]);
         assert_eq!(rounds.wake(0), soon + BEAT_AGAIN_AFTER);

@@ -1,4 +1,4 @@
-//! Which brokers have a full disk, as their heartbeats report it.
+//! Tracks which brokers report a full disk in their heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::ids::{BrokerId, ReplicaId};
 use crate::sync::Mutex;
 
-/// Includes this broker. Older brokers report nothing, and have no entry.
+/// The disk-full status of each broker, including this one. Brokers on older versions do not report a status and have no entry.
 #[derive(Debug, Default)]
 pub(crate) struct FullDisks {
     by_broker: Mutex<BTreeMap<BrokerId, bool>>,
-    /// Spares writes the lock while no disk is full.
+    /// Lets the write path skip the lock while no disk is full.
     is_any_full: AtomicBool,
 }
 
@@ -26,7 +26,7 @@ impl FullDisks {
         }
     }
 
-    /// Whether full disks keep an entry of `leader` from reaching a majority of one of the sets of `voters`.
+    /// Returns whether followers with full disks would prevent an entry from `leader` from reaching a majority in any of the voter sets.
     pub(crate) fn block_majority(&self, leader: BrokerId, voters: impl FnOnce() -> Vec<BTreeSet<ReplicaId>>) -> bool {
         let is_blocked = |voters: &BTreeSet<ReplicaId>| {
             2 * voters.iter().filter(|it| it.broker == leader || !self.is_full(it.broker)).count() <= voters.len()
@@ -34,7 +34,7 @@ impl FullDisks {
         self.is_any_full.load(Ordering::Relaxed) && voters().iter().any(is_blocked)
     }
 
-    /// Whether a broker's disk is full, if that is known.
+    /// Returns whether a broker's disk is full, or `None` if that is unknown.
     pub(crate) fn get(&self, broker: BrokerId) -> Option<bool> {
         self.by_broker.lock().get(&broker).copied()
     }
@@ -56,7 +56,7 @@ mod tests {
         disks.set(BrokerId(2), Some(true));
         assert!(!blocks(1));
         disks.set(BrokerId(3), Some(true));
-        assert_eq!([1, 2].map(blocks), [true, false], "a leader checks its own disk itself");
+        assert_eq!([1, 2].map(blocks), [true, false], "the leader's own disk is checked separately");
         disks.set(BrokerId(3), None);
         assert!(!blocks(1));
     }

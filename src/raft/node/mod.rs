@@ -1,4 +1,4 @@
-//! This broker among the others: sends beats, takes those of its peers, and does what the failure detector says.
+//! This broker's view of its peers. Sends and receives heartbeats, and acts on the failure detector's decisions.
 
 mod awake;
 mod beats;

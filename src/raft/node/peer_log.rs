@@ -1,4 +1,4 @@
-//! What the log says of other brokers, for operators.
+//! Logs changes in the status of other brokers for operators.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use super::state::Node;
 use crate::ids::BrokerId;
 
-/// How often it is logged that a broker of another cluster answers.
+/// The minimum interval between log messages about a peer address that reaches a broker of another cluster.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Logs which brokers have fallen silent or are heard again since `heard` was noted.
+    /// Logs the brokers that became reachable or unreachable compared to `heard`, and updates `heard`.
     pub(super) fn say_who_is_heard(&self, heard: &mut BTreeMap<BrokerId, bool>) {
         let now: BTreeMap<BrokerId, bool> = {
             let liveness = self.liveness();
@@ -21,10 +21,10 @@ impl Node {
         };
         for (peer, is_heard) in &now {
             match (heard.get(peer), is_heard) {
-                (Some(false) | None, true) => tracing::info!(broker = peer.0, "a broker is heard"),
+                (Some(false) | None, true) => tracing::info!(broker = peer.0, "a broker is reachable"),
                 (Some(true), false) => {
                     self.suspicions.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(broker = peer.0, "a broker is not heard any more");
+                    tracing::warn!(broker = peer.0, "a broker is unreachable");
                 }
                 _ => {}
             }
@@ -32,7 +32,7 @@ impl Node {
         *heard = now;
     }
 
-    /// Logs that a broker of another cluster answers at a peer's address. Nothing that it says is taken.
+    /// Logs that a peer's address reaches a broker of another cluster. That broker's responses are ignored.
     pub(super) fn say_stranger(&self, at: BrokerId, status: &tonic::Status) {
         let is_news = {
             let mut said = self.strangers.lock();
@@ -48,8 +48,8 @@ impl Node {
                 broker = at.0,
                 address,
                 status = status.message(),
-                "a broker of another cluster listens where one of this cluster is known to be: it lost its data directory and has founded a \
-                 cluster of its own, or was given the address; nothing is exchanged with it"
+                "a peer's address reaches a broker of another cluster: either the peer lost its data directory and bootstrapped a \
+                new cluster, or the address was reassigned; no data is exchanged with that broker"
             );
         }
     }

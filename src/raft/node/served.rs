@@ -1,23 +1,23 @@
-//! Which groups are served here, and what the hook has still to be told.
+//! The set of groups that this broker serves as leader, and the pending notifications for the serving hook.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::ids::{PartitionId, Term};
 use crate::raft::liveness::LeaseInputs;
 
-/// Is told that a group's replica here serves in a term, or does not any more.
+/// A callback invoked when the local replica of a group starts serving in a term (`Some`) or stops serving (`None`).
 pub type ServingHook = Box<dyn Fn(PartitionId, Option<Term>) + Send + Sync>;
 
 #[derive(Default)]
 pub(super) struct Serving {
-    /// What the hook was told, or is about to be.
+    /// The served groups and their terms, as reported to the hook or queued for it.
     pub(super) told: BTreeMap<PartitionId, Term>,
-    /// Groups that are claimed and not served: no majority has agreed yet, or not lately.
+    /// The groups that are claimed but not served, because a majority has not acknowledged the claim recently or at all.
     pub(super) pending: BTreeSet<PartitionId>,
-    /// What the leases depended on when all groups were last checked.
+    /// The lease inputs at the time all groups were last checked.
     pub(super) inputs: Option<LeaseInputs>,
-    /// What the hook has still to be told, oldest first.
+    /// The pending notifications for the hook, oldest first.
     pub(super) news: VecDeque<(PartitionId, Option<Term>)>,
-    /// Whether a thread is telling the hook: that thread also tells what others add.
+    /// Whether a thread is currently calling the hook. That thread also delivers the notifications that other threads queue.
     pub(super) telling: bool,
 }

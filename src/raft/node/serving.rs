@@ -1,4 +1,4 @@
-//! Which groups are served here, and the hook that is told of it.
+//! Determines which groups this broker serves as leader, and notifies the serving hook of changes.
 
 use std::collections::BTreeSet;
 
@@ -13,27 +13,29 @@ impl Node {
         self.serving.lock()
     }
 
-    /// Checks whether a group is served, and tells the hook if that has changed.
+    /// Checks whether a group is served, and notifies the hook if that has changed.
     pub(super) fn refresh(&self, group: PartitionId) {
         self.look(group, false);
         self.tell();
     }
 
-    /// Notes for the hook whether a group is served: if that has changed, or in any case with `again`.
+    /// Updates a group's serving status. Queues a notification for the hook if the status changed or `again` is set.
     fn look(&self, group: PartitionId, again: bool) {
         let mut served = self.served();
         let (serving, claims) = {
             let liveness = self.liveness();
             (self.serving_now(&liveness, group), liveness.claims(group))
         };
+
         let waits = claims && serving.is_none();
         let waited = if waits { !served.pending.insert(group) } else { served.pending.remove(&group) };
         let before = match serving {
             Some(term) => served.told.insert(group, term),
             None => served.told.remove(&group),
         };
+
         if before != serving || waited != waits {
-            // Something has changed since all groups were checked: check them again.
+            // The status changed after the last full check, so force another full check.
             served.inputs = None;
         }
         if (before != serving || again) && self.hook.get().is_some() {
@@ -41,8 +43,7 @@ impl Node {
         }
     }
 
-    /// Tells the hook what is new. No lock is held meanwhile, since the hook takes some itself. One thread tells at a
-    /// time, so that the hook hears the present state last.
+    /// Delivers the pending notifications to the hook. No lock is held during the call, because the hook takes locks itself. Only one thread delivers at a time, so that the hook always receives the current state last.
     fn tell(&self) {
         let Some(hook) = self.hook.get() else { return };
         if std::mem::replace(&mut self.served().telling, true) {
@@ -60,7 +61,7 @@ impl Node {
         }
     }
 
-    /// Checks all groups, unless nothing has changed that their leases depend on.
+    /// Checks all groups, unless the inputs to their leases are unchanged since the last full check.
     pub(super) fn refresh_all(&self) {
         let inputs = || self.liveness().inputs(self.now());
         let before = inputs();
@@ -73,13 +74,13 @@ impl Node {
             served.told.keys().chain(&served.pending).copied().collect()
         };
         groups.into_iter().for_each(|group| self.refresh(group));
-        // Some groups may have been checked before a change and some after it: then the next call checks all again.
+        // If the inputs changed during the loop, some groups saw stale inputs. Leave `inputs` unset so that the next call checks all groups again.
         if inputs() == before {
             self.served().inputs = Some(before);
         }
     }
 
-    /// Tells the hook whether a group is served, changed or not: the hook may not have known the replica before.
+    /// Notifies the hook of a group's serving status even if it is unchanged. The hook may not have known about the replica at the time of the previous notification.
     pub fn tell_again(&self, group: PartitionId) {
         self.look(group, true);
         self.tell();

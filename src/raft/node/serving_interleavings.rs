@@ -1,4 +1,4 @@
-//! Tests the serving hook with interleaved threads: it is told without a lock held, and hears the present state last.
+//! Tests under thread interleavings that the serving hook is called with no lock held and receives the current state last.
 
 #![allow(clippy::unwrap_used)]
 
@@ -21,7 +21,7 @@ use std::sync::Arc;
 const ME: ReplicaId = ReplicaId { broker: BrokerId(1), incarnation: Incarnation(1) };
 const GROUP: PartitionId = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(0) };
 
-/// A replica that was elected in the first term, alone.
+/// A single-voter replica that is the leader in term 1.
 struct Elected;
 
 impl ReplicaHandle for Elected {
@@ -41,16 +41,16 @@ impl ReplicaHandle for Elected {
         false
     }
     fn heartbeat(&self) -> BoxFuture<'_, ()> {
-        unreachable!("the test does not look at the time")
+        unreachable!("the test does not run the failure detector")
     }
     fn elect(&self, _over: Option<Term>) -> BoxFuture<'_, ()> {
-        unreachable!("the test does not look at the time")
+        unreachable!("the test does not run the failure detector")
     }
     fn reserve(&self, _bytes: u64, _what: Purpose) -> BoxFuture<'_, Result<(), LogError>> {
         unreachable!("nothing is appended")
     }
     fn append(&self, _requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>) -> BoxFuture<'_, Answers> {
-        unreachable!("it has no peers")
+        unreachable!("the replica has no peers")
     }
     fn vote(
         &self,
@@ -58,13 +58,13 @@ impl ReplicaHandle for Elected {
         _pre: bool,
         _over: Option<Term>,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, String>> {
-        unreachable!("it has no peers")
+        unreachable!("the replica has no peers")
     }
     fn transfer(&self, _request: TransferLeaderRequest<TypeConfig>) -> BoxFuture<'_, Result<(), String>> {
-        unreachable!("it has no peers")
+        unreachable!("the replica has no peers")
     }
     fn install(&self, _vote: RaftVote, _snapshot: Checkpoint) -> BoxFuture<'_, Result<RaftVote, String>> {
-        unreachable!("it has no peers")
+        unreachable!("the replica has no peers")
     }
 }
 
@@ -72,7 +72,7 @@ impl ReplicaHandle for Elected {
 fn interleaved_leaderships_are_told_in_the_order_in_which_they_are() {
     explore(|| {
         let node = Node::new(ME.broker, Peers::new(Arc::new(TokioNetwork), "test"), 1, Flaws::NONE);
-        // In a broker the hook takes the controller's lock, which other threads hold while they ask for leaders.
+        // In a real broker, the hook takes the controller lock, which other threads hold while they look up leaders.
         let told: Arc<Mutex<Option<Term>, order::Controller>> = Arc::default();
         let hears = Arc::clone(&told);
         node.on_serving(Box::new(move |_, term| *hears.lock() = term));
@@ -95,6 +95,6 @@ fn interleaved_leaderships_are_told_in_the_order_in_which_they_are() {
             })
         };
         threads.into_iter().chain([asks]).for_each(|thread| thread.join().unwrap());
-        assert_eq!(*told.lock(), node.serving(GROUP), "told last is what is");
+        assert_eq!(*told.lock(), node.serving(GROUP), "the last notification should match the current state");
     });
 }

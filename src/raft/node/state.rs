@@ -1,4 +1,4 @@
-//! A broker's node: its groups, its claims on them, and the loop that acts on the failure detector.
+//! A broker's node: its Raft groups, its leadership claims, and the loop that drives the failure detector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,15 +25,15 @@ use crate::raft::transport::Peers;
 use crate::raft::transport::groups::{Groups, ReplicaHandle, ReplicaState};
 use crate::sync::{Mutex, MutexGuard, end_broker_on_panic, order};
 
-/// How often the time is looked at while some group has no leader.
+/// The polling interval while any group is leaderless.
 const ORPHANS_EVERY: Duration = Duration::from_millis(10);
 
-/// How often a broker without peers looks at its groups: no other one could lead them.
+/// The polling interval of a broker without peers, where no other broker could take over its groups.
 const LOOK_WITHOUT_PEERS: Duration = Duration::from_secs(1);
-/// One look in this many checks the claimed groups: whether their replicas still lead, and which followers are behind.
+/// On every Nth tick, the node checks its claimed groups for lost leadership and lagging followers.
 const CLAIMS_EVERY: u32 = 5;
 
-/// This broker among the others.
+/// This broker's view of its peers and of Raft group leadership.
 pub struct Node {
     pub(super) me: BrokerId,
     pub(super) flaws: Flaws,
@@ -41,28 +41,28 @@ pub struct Node {
     liveness: Mutex<Liveness, order::Liveness>,
     pub(super) serving: Mutex<served::Serving, order::Serving>,
     pub(super) hook: OnceLock<ServingHook>,
-    /// A claim is new, or a peer in doubt: beats are sent at once.
+    /// Triggers immediate heartbeats after a new claim or a lost peer connection.
     pub(super) news: Notify,
-    /// The first peer was added.
+    /// Notified when the first peer is added.
     first_peer: Notify,
-    /// The runtime of the broker's work; none in tests that have no runtime.
+    /// The broker's main runtime. `None` in tests that have no runtime.
     pub(super) work: Option<Handle>,
-    /// Turns of the broker's work and of its beats: each side checks by the other's count that it goes on.
+    /// Progress counters that the main runtime and the heartbeat thread use to detect each other's stalls.
     pub(super) work_turns: AtomicU64,
     pub(super) beat_rounds: AtomicU64,
-    /// Whether a task is queued that looks at the groups which wait for an ack.
+    /// Whether a task is queued to refresh the groups that are waiting for an acknowledgment.
     pub(super) looks_at_pending: AtomicBool,
-    /// Groups whose replica here has applied the first entry of a term, with that term: the replica may lead in it.
+    /// For each group, the term whose first entry the local replica has applied. It may be that term's leader.
     began: Mutex<BTreeMap<PartitionId, Term>, order::Began>,
-    /// Terms in which the replica here was asked to hand over: openraft takes no proposals in them any more.
+    /// The terms in which the local replica started a leadership transfer. openraft rejects further proposals in them.
     handed_over: Mutex<BTreeMap<PartitionId, Term>>,
     groups: Groups,
     pub(in crate::raft) awake: Awake,
     pub(crate) full_disks: FullDisks,
-    /// The voters of groups that have a replica here, both sets while they change.
+    /// The voters of each group with a local replica, including both sets during joint consensus.
     pub(super) voters: Mutex<BTreeMap<PartitionId, BTreeSet<ReplicaId>>>,
     pub(super) peers: Arc<Peers>,
-    /// When it was last logged that a broker of another cluster answers at a peer's address.
+    /// When each peer's address was last logged as reaching a broker of another cluster.
     pub(super) strangers: Mutex<BTreeMap<BrokerId, Instant>>,
     lag: Mutex<Lag, order::Lag>,
     pub(super) suspicions: AtomicU64,
@@ -77,7 +77,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Creates the node of a broker that has just started. `seed` decides its boot id and when it stands for election.
+    /// Creates the node of a newly started broker. `seed` determines its boot id and election jitter.
     #[must_use]
     pub fn new(me: BrokerId, peers: Arc<Peers>, seed: u64, flaws: Flaws) -> Arc<Self> {
         peers.flaws.get_or_init(|| flaws);
@@ -118,13 +118,13 @@ impl Node {
         node
     }
 
-    /// This broker.
+    /// Returns this broker's id.
     #[must_use]
     pub fn me(&self) -> BrokerId {
         self.me
     }
 
-    /// Notes that a connection to a peer has ended. Until it answers the next beat, no client is sent there.
+    /// Records a lost connection to a peer. Clients are not directed to the peer until it responds to a heartbeat.
     fn connection_ended(&self, peer: BrokerId) {
         let now = self.now();
         if self.liveness().connection_ended(peer, now) {
@@ -132,12 +132,12 @@ impl Node {
         }
     }
 
-    /// Sets the hook that is told what is served here. To be called once: nothing is told before.
+    /// Sets the hook that is notified when this broker starts or stops serving a group. Must be called once. Earlier changes are not reported.
     pub fn on_serving(&self, hook: ServingHook) {
         let _ = self.hook.set(hook);
     }
 
-    /// The term in which the replica here leads its group and may serve reads now.
+    /// Returns the current term if the local replica is the group's leader and may serve reads.
     #[must_use]
     pub fn serving(&self, group: PartitionId) -> Option<Term> {
         self.serving_now(&self.liveness(), group)
@@ -150,70 +150,70 @@ impl Node {
         liveness.serving(group, self.now())
     }
 
-    /// The bug that is planted, if one is.
+    /// Returns the planted bug, if any.
     #[must_use]
     pub fn flaws(&self) -> Flaws {
         self.flaws
     }
 
-    /// Whether a broker has been silent for at least this long.
+    /// Returns whether a broker has been unresponsive for at least the given duration.
     #[must_use]
     pub fn is_silent_for(&self, broker: BrokerId, at_least: Duration) -> bool {
         let now = self.now();
         self.liveness().is_silent_for(broker, at_least, now)
     }
 
-    /// How long ago a broker was last heard; none if it never was.
+    /// Returns the time since the last contact with a broker, or `None` if there has been no contact.
     #[must_use]
     pub fn silence(&self, broker: BrokerId) -> Option<Duration> {
         let now = self.now();
         self.liveness().silence(broker, now)
     }
 
-    /// Whether a group was heard to have a leader since this broker has started.
+    /// Returns whether this broker has seen a leader for the group since it started.
     #[must_use]
     pub fn was_led(&self, group: PartitionId) -> bool {
         self.liveness().was_led(group)
     }
 
-    /// Forgets the leaders of groups that were deleted, or that begin again with the first term.
+    /// Forgets the leaders of groups that were deleted or that restart from the first term.
     pub fn forget(&self, groups: &[PartitionId]) {
         let mut liveness = self.liveness();
         groups.iter().for_each(|group| liveness.forget(*group));
     }
 
-    /// Returns the groups of a scope that were ever heard to have a leader.
+    /// Returns the groups in `scope` for which this broker has ever seen a leader.
     #[must_use]
     pub fn ever_led(&self, scope: &Scope) -> Vec<PartitionId> {
         self.liveness().ever_led(scope)
     }
 
-    /// Whether a broker is heard.
+    /// Returns whether a broker is reachable.
     #[must_use]
     pub fn is_alive(&self, broker: BrokerId) -> bool {
         self.liveness().is_alive(broker)
     }
 
-    /// Whether the brokers of all voters of a group are heard.
+    /// Returns whether the brokers of all of a group's voters are reachable.
     pub(in crate::raft) fn hears_all_voters(&self, group: PartitionId) -> bool {
         let voters = self.voters.lock().get(&group).cloned();
         voters.iter().flatten().all(|voter| self.is_alive(voter.broker))
     }
 
-    /// Whether the cluster has other brokers, heard or not.
+    /// Returns whether the cluster has other brokers, reachable or not.
     #[must_use]
     pub fn has_peers(&self) -> bool {
         self.liveness().peers().next().is_some()
     }
 
-    /// The other brokers that are heard.
+    /// Returns the peers that this broker can reach directly.
     #[must_use]
     pub fn alive(&self) -> BTreeSet<BrokerId> {
         let liveness = self.liveness();
         liveness.peers().filter(|peer| liveness.is_alive(*peer)).collect()
     }
 
-    /// The other brokers that are heard, by this one or by a third that reports it.
+    /// Returns the peers that are reachable, either directly or according to another broker.
     #[must_use]
     pub fn heard_of(&self) -> BTreeSet<BrokerId> {
         let now = self.now();
@@ -221,7 +221,7 @@ impl Node {
         liveness.peers().filter(|peer| liveness.is_heard_of(*peer, now)).collect()
     }
 
-    /// For how long a peer has been heard without a restart or a break.
+    /// Returns how long a peer has been continuously reachable without restarting.
     #[must_use]
     pub fn heard_for(&self, peer: BrokerId) -> Option<Duration> {
         let now = self.now();
@@ -234,13 +234,13 @@ impl Node {
         self.peers.remove(broker);
     }
 
-    /// The replicas of this broker.
+    /// Returns the replicas that are open on this broker.
     #[must_use]
     pub fn groups(&self) -> &Groups {
         &self.groups
     }
 
-    /// The links to the other brokers.
+    /// Returns the links to the other brokers.
     #[must_use]
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
@@ -258,10 +258,10 @@ impl Node {
         self.began.lock()
     }
 
-    /// Adds a broker of the cluster, which listens at `address` for its peers.
+    /// Adds a peer whose inter-broker listener is at `address`.
     ///
     /// # Errors
-    /// If `address` is none.
+    /// Fails if `address` is invalid.
     pub fn add_peer(&self, broker: BrokerId, address: &str) -> Result<(), tonic::transport::Error> {
         self.peers.set_address(broker, address)?;
         let now = self.now();
@@ -278,7 +278,7 @@ impl Node {
         Ok(())
     }
 
-    /// Adds a replica that was opened here. `order`: the brokers that should lead its group, the preferred one first.
+    /// Registers a newly opened local replica. `order` lists the group's brokers in order of leader preference.
     pub fn open(
         &self,
         group: PartitionId,
@@ -290,11 +290,11 @@ impl Node {
         began.remove(&group);
         self.handed_over.lock().remove(&group);
         self.note_voters(group, voters);
-        // Before a candidate can ask it for a vote.
+        // Register the group with the failure detector before a candidate can request the replica's vote.
         self.liveness().open(group, brokers(voters), order.to_vec(), member.voted());
         self.groups.insert(group, member);
         self.awake.wakes(group);
-        // A peer's beat that came in between has found no replica here.
+        // A heartbeat that arrived between the steps above found no replica, so check the peers' claims again.
         self.liveness().look_again();
     }
 
@@ -310,7 +310,7 @@ impl Node {
         self.refresh(group);
     }
 
-    /// See [`Liveness::set_new`].
+    /// Marks a group as one of `count` newly created groups. See [`Liveness::set_new`].
     pub fn set_new(&self, group: PartitionId, count: usize) {
         self.liveness().set_new(group, count);
     }
@@ -321,7 +321,7 @@ impl Node {
         self.liveness().set_voters(group, brokers(voters));
     }
 
-    /// Sets the brokers that should lead a group, the preferred leader first.
+    /// Sets a group's brokers in order of leader preference.
     pub fn set_order(&self, group: PartitionId, order: &[BrokerId]) {
         self.liveness().set_order(group, order);
     }
@@ -331,11 +331,11 @@ impl Node {
         self.voters.lock().insert(group, all);
     }
 
-    /// Notes that the replica here has applied the first entry of a term. Claims the group if it leads in that term.
+    /// Records that the local replica has applied the first entry of `term`, and claims the group if it is the leader.
     pub fn began_term(&self, group: PartitionId, term: Term) {
         let mut began = self.began();
         if self.handed_over.lock().get(&group).is_some_and(|over| term <= *over) {
-            // The others elect no leader while one claims the group, and this one would refuse every write.
+            // This replica started a leadership transfer and would reject every write. A claim would also stop the other brokers from electing a new leader.
             return;
         }
         began.insert(group, term);
@@ -346,8 +346,7 @@ impl Node {
         }
     }
 
-    /// Claims a group if its replica here leads in the term that it has begun, and returns whether it does. `began`
-    /// stays locked, so that no other thread withdraws the claim meanwhile.
+    /// Claims a group if the local replica is the leader of the term recorded in `began`, and returns whether it did. The caller keeps `began` locked so that no other thread can withdraw the claim concurrently.
     fn claim(&self, began: &BTreeMap<PartitionId, Term>, group: PartitionId) -> bool {
         let Some(term) = began.get(&group) else { return false };
         let leads = || self.groups.here(group).is_some_and(|member| leads(&member.standing(), member.replica(), *term));
@@ -355,7 +354,7 @@ impl Node {
             return false;
         }
         self.liveness().claim(group, *term);
-        // It may have voted for another candidate since the check, and a peer's beat may have dropped the note of that.
+        // Check again: the replica may have voted for another candidate since the first check, and a peer's heartbeat may have cleared the failure detector's record of that vote.
         let still = leads();
         if !still {
             self.liveness().withdraw(group);
@@ -363,7 +362,7 @@ impl Node {
         still
     }
 
-    /// Withdraws the claim of a group, before another replica is asked to lead: nothing is served from now on.
+    /// Withdraws the claim on a group and stops serving it. Must be called before a leadership transfer.
     pub fn withdraw(&self, group: PartitionId) {
         let mut began = self.began();
         began.remove(&group);
@@ -375,36 +374,36 @@ impl Node {
         self.refresh(group);
     }
 
-    /// The leader of a group and its term, as far as this broker hears.
+    /// Returns a group's leader and its term, based on the heartbeats that this broker receives.
     #[must_use]
     pub fn leader(&self, group: PartitionId) -> Option<(BrokerId, Term)> {
         self.liveness().leader(group)
     }
 
-    /// The leader that clients are told, also if only a third broker hears it. None while it may just have died.
+    /// Returns the leader to report to clients, including a leader that only another broker can reach. Returns `None` while the leader may have just failed.
     #[must_use]
     pub fn told_leader(&self, group: PartitionId) -> Option<(BrokerId, Term)> {
-        // A client asks at once when its leader dies: perhaps before this broker has read that connections ended.
+        // Clients refresh metadata as soon as their leader dies, possibly before this broker has noticed the closed connections.
         self.peers.look_for_ended();
         let now = self.now();
         self.liveness().told_leader(group, now)
     }
 
-    /// Whether a broker is heard, by this one or by a third that reports it.
+    /// Returns whether a broker is reachable, either directly or according to another broker.
     #[must_use]
     pub fn is_heard_of(&self, broker: BrokerId) -> bool {
         let now = self.now();
         self.liveness().is_heard_of(broker, now)
     }
 
-    /// Whether this broker may serve reads of a group that it leads.
+    /// Returns whether this broker holds the leader lease for a group and may serve reads.
     #[must_use]
     pub fn has_lease(&self, group: PartitionId) -> bool {
         let now = self.now();
         self.liveness().has_lease(group, now)
     }
 
-    /// Takes a peer's beat, and returns the ack.
+    /// Handles a peer's heartbeat and returns the acknowledgment.
     #[must_use]
     pub fn heard(&self, from: BrokerId, beat: Beat) -> Option<Ack> {
         let stands = |group| {
@@ -415,12 +414,13 @@ impl Node {
         self.liveness().heard(from, beat, now, stands)
     }
 
-    /// Sends beats and stands for elections until the future is dropped.
+    /// Sends heartbeats and starts elections until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         let beats = self.peers.beats().unwrap_or_else(Handle::current);
-        // Ends with this future.
+        // The `JoinSet` aborts the heartbeat task when this future is dropped.
         let mut sender = JoinSet::new();
-        sender.spawn_on(end_broker_on_panic("the beats", Arc::clone(&self).send_beats()), &beats);
+        sender.spawn_on(end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_beats()), &beats);
+
         let (mut next_look, mut count, mut heard) = (Instant::now(), 0u32, BTreeMap::new());
         let mut turns = Watchdog::default();
         loop {
@@ -440,6 +440,7 @@ impl Node {
             for due in due {
                 self.act(due);
             }
+
             let wake = if has_orphans { next_look.min(Instant::now() + ORPHANS_EVERY) } else { next_look };
             let suspects_at = self.liveness().suspects_at().map(|at| self.born + at);
             let wake = suspects_at.map_or(wake, |at| wake.min(at));
@@ -449,7 +450,7 @@ impl Node {
         }
     }
 
-    /// Finds the followers that are behind in groups led here, for the next beats.
+    /// Finds the lagging followers of the groups that this broker leads, to report them in the next heartbeats.
     fn look_behind(&self, members: &[(PartitionId, Arc<dyn ReplicaHandle>)]) {
         if !self.has_peers() && self.behind_here().is_empty() {
             return;
@@ -462,25 +463,25 @@ impl Node {
         self.liveness().set_behind(behind);
     }
 
-    /// Returns in how many groups led here each broker is behind, and how many entries it lacks in the worst one.
+    /// Returns, for each follower broker, the number of locally led groups in which it lags and its maximum lag in entries.
     #[must_use]
     pub fn lag(&self) -> BTreeMap<BrokerId, (usize, u64)> {
         self.lag.lock().by_broker()
     }
 
-    /// The groups led here in which voters are behind, each with their brokers.
+    /// Returns the locally led groups that have lagging voters, each with the brokers of those voters.
     #[must_use]
     pub fn behind_here(&self) -> Lagging {
         self.lag.lock().behind()
     }
 
-    /// How often this broker has suspected another, and how often it has stood for election.
+    /// Returns how many times this broker has suspected a peer of failure, and how many elections it has started.
     #[must_use]
     pub fn counted(&self) -> (u64, u64) {
         (self.suspicions.load(Ordering::Relaxed), self.elections.load(Ordering::Relaxed))
     }
 
-    /// The brokers of a group's voters that are behind, as its leader says.
+    /// Returns the brokers of a group's lagging voters, as reported by the group's leader.
     #[must_use]
     pub fn behind(&self, group: PartitionId) -> Vec<BrokerId> {
         self.liveness().behind(group)
@@ -494,7 +495,7 @@ impl Node {
         (due, liveness.has_orphans())
     }
 
-    /// Does what is due in a task of its own: a core that is stuck must not hold up the rest.
+    /// Runs a due election or Raft heartbeat in a separate task, so that a stuck core cannot block other groups.
     fn act(&self, due: Due) {
         let (Due::Elect(group) | Due::Heartbeat(group)) = due;
         let Some(member) = self.groups.here(group) else { return };
@@ -509,7 +510,7 @@ impl Node {
         }
     }
 
-    /// Withdraws claims whose replica has stopped or does not lead. Returns the others that are awake.
+    /// Withdraws the claims of replicas that have stopped or lost leadership. Returns the claimed groups that are awake.
     fn check_claims(&self) -> Vec<(PartitionId, Arc<dyn ReplicaHandle>)> {
         let mut led = Vec::new();
         for group in self.awake.next_look() {
@@ -522,12 +523,12 @@ impl Node {
         led
     }
 
-    /// Claims groups whose replica leads by now.
+    /// Claims the groups whose local replica has become the leader since its term's first entry was applied.
     fn claim_begun(&self) {
         let mut began = self.began();
         let unclaimed: Vec<PartitionId> = {
             let liveness = self.liveness();
-            // Only groups that have begun a term are claimed. At rest all of them are, and need no search.
+            // The claimed groups are a subset of `began`. In the steady state they are equal, so skip the search.
             if began.len() == liveness.claims_count() {
                 return;
             }
@@ -546,7 +547,7 @@ impl Node {
         claimed.into_iter().for_each(|group| self.refresh(group));
     }
 
-    /// Whether the replica here can never lead its group in `term` any more.
+    /// Returns whether the local replica can no longer become the group's leader in `term`.
     fn cannot_lead(&self, group: PartitionId, term: Term) -> bool {
         self.groups.here(group).is_some_and(|member| {
             let standing = member.standing();
@@ -555,13 +556,13 @@ impl Node {
         })
     }
 
-    /// Sends a peer that can be reached again what its replicas lack in groups led here.
+    /// Restarts replication to a peer that is reachable again, for the locally led groups in which it is missing entries.
     pub(super) fn reach(&self, peer: BrokerId, reached: Reached) {
         let mut groups: BTreeSet<PartitionId> = reached.opened.into_iter().collect();
         if reached.is_back {
             let led = self.liveness().claimed_of(false, 1, 0);
             let lacks = |group: &PartitionId| self.groups.here(*group).is_some_and(|member| member.lacks(peer));
-            // The peer may not know that the controller's last entry is committed, and every broker acts on it.
+            // Always include the controller group: the peer may not know that its last entry is committed, and every broker acts on that entry.
             let hears = |group: &PartitionId| *group == PartitionId::CONTROLLER || lacks(group);
             groups.extend(led.into_iter().map(|(group, _)| group).filter(hears));
         }

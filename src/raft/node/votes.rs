@@ -1,4 +1,4 @@
-//! The failure detector's say in every vote: this broker has promised leaders not to vote against them.
+//! Checks every vote against the failure detector, because this broker has promised current leaders not to vote against them.
 
 use super::state::Node;
 use crate::flaws::Flaw;
@@ -6,14 +6,14 @@ use crate::ids::{PartitionId, ReplicaId, Term};
 use crate::raft::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
 
 impl Node {
-    /// The term of the leader that a replica here follows, or is, if openraft's lease no longer protects that leader.
+    /// Returns the term of the local replica's current leader, which may be the replica itself, if openraft's lease no longer protects that leader.
     pub fn over(&self, group: PartitionId, member: &dyn ReplicaHandle) -> Option<Term> {
         let (standing, now) = (member.standing(), self.now());
         let is_over = self.liveness().core_lease_ended(group, standing.term, standing.voted_for.broker, now);
         is_over.then_some(standing.term)
     }
 
-    /// Notes that a leader has sent clients' records: if it fails, this group is elected before quiet ones.
+    /// Records that a group's leader has replicated client records. If that leader fails, the group's election takes priority over those of idle groups.
     pub(crate) fn note_records(&self, group: PartitionId) {
         let now = self.now();
         self.liveness().note_records(group, now);

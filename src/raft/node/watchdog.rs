@@ -1,6 +1,6 @@
-//! How the beats' thread and the broker's other work check on each other.
+//! Stall detection between the heartbeat thread and the main runtime.
 
-/// Checks by its counter whether another thread goes on.
+/// Detects that another thread has stalled by watching its progress counter.
 #[derive(Debug, Default)]
 pub(super) struct Watchdog {
     seen: u64,
@@ -8,7 +8,7 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Returns at how many looks in a row the count was the same.
+    /// Returns the number of consecutive calls for which `count` has not changed.
     pub(super) fn still(&mut self, count: u64) -> u32 {
         self.still = if self.seen == count { self.still.saturating_add(1) } else { 0 };
         self.seen = count;

@@ -1,7 +1,6 @@
-//! tokio's channel, with each message in a box.
+//! A tokio mpsc channel that boxes each message.
 //!
-//! A channel has room for 32 messages at least, and goes round in it. openraft's are large: in place, they would take
-//! 24 KB in each channel of each group, and each would be written to memory that is not in the CPU's cache.
+//! A tokio channel allocates at least 32 slots and cycles through them. openraft's messages are large, so storing them inline would take 24 KB per channel per group, and every send would write to memory that is not in the CPU cache.
 
 use openraft_rt::OptionalSend;
 use openraft_rt::mpsc::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};

@@ -1,7 +1,6 @@
-//! A watch channel that wakes waiting tasks in order.
+//! A watch channel that wakes waiting tasks in a deterministic order.
 //!
-//! tokio's spreads them over eight lists at random. So a simulation would not repeat itself, and each value would take
-//! eight locks: a core sends a dozen values for each entry.
+//! tokio's watch channel spreads waiters randomly over eight lists. That would make simulations non-reproducible, and each send would take eight locks, which is costly because a Raft core sends about a dozen values per entry.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -13,9 +12,9 @@ use tokio::sync::Notify;
 pub struct OrderedWatch;
 
 struct Channel<T> {
-    /// A lock of `std`: openraft takes these in an order of its own, and a panic under one ends only its group.
+    /// This uses a `std` lock, because openraft has its own lock order and a panic under this lock should stop only one group.
     value: RwLock<T>,
-    /// Raised under that lock.
+    /// Incremented while the write lock on `value` is held.
     version: AtomicU64,
     is_closed: AtomicBool,
     changes: Notify,
@@ -27,7 +26,7 @@ impl<T> Channel<T> {
     }
 }
 
-/// What all senders of a channel share. Dropping the last sender closes the channel.
+/// The state shared by all senders of a channel. Dropping the last sender closes the channel.
 struct Source<T>(Arc<Channel<T>>);
 
 impl<T> Drop for Source<T> {
@@ -109,9 +108,9 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            // Made before the look, it gets each later `notify_waiters`, even if it is not polled yet.
+            // Create the future before checking the version. It receives every later `notify_waiters` call, even before it is first polled.
             let change = self.channel.changes.notified();
-            // Before the version: the last value is seen before the end is.
+            // Load the closed flag before the version, so that the receiver sees the last value before it sees the channel close.
             let is_closed = self.channel.is_closed.load(Ordering::SeqCst);
             let version = self.channel.version.load(Ordering::SeqCst);
             if std::mem::replace(&mut self.seen, version) != version {
@@ -139,7 +138,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for Receiver
 mod tests {
     use super::*;
 
-    /// A task that has used up tokio's budget must still see a change.
+    /// A task that has exhausted its tokio cooperative budget must still see a change.
     #[tokio::test]
     async fn a_change_is_seen_however_busy_its_task_is() {
         let (sender, mut receiver) = OrderedWatch::channel(0);

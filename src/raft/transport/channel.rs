@@ -169,14 +169,14 @@ impl Destination {
         request.metadata_mut().insert(CLUSTER, self.cluster.clone());
 
         let reply = timeout(HELLO_TIMEOUT, MembershipClient::new(sender).hello(request)).await;
-        let found = match reply.map_err(|_| Status::unavailable("the broker does not answer Hello"))? {
-            Ok(reply) => reply.into_inner().me.ok_or_else(|| Status::unavailable("a Hello without an introduction"))?,
+        let found = match reply.map_err(|_| Status::unavailable("the broker did not respond to the Hello request"))? {
+            Ok(reply) => reply.into_inner().me.ok_or_else(|| Status::unavailable("the Hello response does not identify the broker"))?,
             // An older broker serves only heartbeats on their connection. Each response to one names its sender.
             Err(status) if status.code() == Code::Unimplemented => return Ok(false),
             Err(status) => return Err(backing_off(status)),
         };
         if !found.cluster_id.is_empty() && found.cluster_id.as_bytes() != self.cluster.as_bytes() {
-            let why = format!("this broker is of cluster {}, not of {:?}", found.cluster_id, self.cluster);
+            let why = format!("this broker belongs to cluster {}, not {:?}", found.cluster_id, self.cluster);
             return Err(backing_off(Status::failed_precondition(why)));
         }
         if found.broker == expected.0 { Ok(true) } else { Err(self.wrong_broker(BrokerId(found.broker))) }
@@ -196,10 +196,10 @@ impl Destination {
                 address = self.address,
                 expected = self.broker.map(|broker| broker.0),
                 found = found.0,
-                "a connection reached another broker than the intended one: it is closed, and the name is resolved again"
+                "a connection reached the wrong broker; closing it and resolving the name again"
             );
         }
-        backing_off(Status::unavailable(format!("{} leads to broker {found}", self.address)))
+        backing_off(Status::unavailable(format!("{} unexpectedly reached broker {found}", self.address)))
     }
 }
 

@@ -45,13 +45,13 @@ pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Re
 /// Has no deadline, since the lender's rate may be low. The connection's probes end a call to a peer that is gone.
 async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<Lent, String> {
     let broker = lender.replica.broker;
-    let link = node.peers().link(broker).ok_or_else(|| format!("no address of broker {broker} is known"))?;
+    let link = node.peers().link(broker).ok_or_else(|| format!("the address of broker {broker} is unknown"))?;
     let request = proto::LendCleanedRequest { target: Some(lender.into()), first: range.start.0, end: range.end.0 };
     let reply = link.data().lend_cleaned(link.request(request)).await;
     let proto::LendCleanedReply { entries, crc, next, ends_segment, end, horizon, size_bytes } =
         reply.map_err(|status| format!("{link:?}: {}", status.message()))?.into_inner();
     if crc != crc32c(&[&entries]) {
-        return Err(format!("{link:?}: entries were damaged on their way"));
+        return Err(format!("{link:?}: entries were corrupted in transit"));
     }
     Ok(Lent { entries, next: Offset(next), ends_segment, end: Offset(end), horizon: Offset(horizon), size_bytes })
 }
@@ -88,11 +88,11 @@ pub(super) async fn copy_for_snapshot(
     let (partition, end) = (log.id(), snapshot.next_offset);
     if log.cleaned().end < end {
         if let Err(why) = copy_whole(node, log, leader, end).await {
-            tracing::warn!(%partition, why, "cleaned segments could not be copied; it is tried again");
+            tracing::warn!(%partition, why, "failed to copy compacted segments from the leader; will retry");
             tokio::time::sleep(REFUSE_AFTER).await;
             return Err(why);
         }
-        tracing::info!(%partition, %leader, %end, "cleaned segments were copied: this replica was behind the leader's log");
+        tracing::info!(%partition, %leader, %end, "copied compacted segments because this replica was behind the start of the leader's Raft log");
     }
     Ok(())
 }

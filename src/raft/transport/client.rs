@@ -104,7 +104,7 @@ impl Peer {
         let broker = self.target.replica.broker;
         self.peers
             .link(broker)
-            .ok_or_else(|| Unreachable::from_string(format!("no address of broker {} is known", broker.0)))
+            .ok_or_else(|| Unreachable::from_string(format!("the address of broker {} is unknown", broker.0)))
     }
 
     fn route(&self) -> Route {
@@ -120,7 +120,7 @@ impl Peer {
         match tokio::time::timeout(option.hard_ttl(), call).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => Err(unreachable(&link, &status).into()),
-            Err(_) => Err(Unreachable::from_string(format!("{link:?} does not answer")).into()),
+            Err(_) => Err(Unreachable::from_string(format!("{link:?} did not respond")).into()),
         }
     }
 
@@ -136,7 +136,7 @@ impl Peer {
             _ => VoteKind::Vote,
         };
         if !self.votes.may_stand(self.target.group, Term(request.vote.leader_id.term), asked) {
-            return Err(Unreachable::from_string("the group has a leader again: no vote is asked for").into());
+            return Err(Unreachable::from_string("vote request not sent: the group has a leader again").into());
         }
         let question = proto::VoteRequest {
             kind: kind.into(),
@@ -205,7 +205,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
                 Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
             }),
-            Ok(None) | Err(_) => Err(Unreachable::from_string(format!("{link:?} does not answer")).into()),
+            Ok(None) | Err(_) => Err(Unreachable::from_string(format!("{link:?} did not respond")).into()),
         }
     }
 

@@ -41,24 +41,24 @@ pub(crate) async fn borrow(
     match tokio::time::timeout(PATIENCE, client.lend(link.request(request))).await {
         Ok(Ok(reply)) => Ok(reply.into_inner().entries),
         Ok(Err(status)) => Err(format!("{link:?}: {}", status.message())),
-        Err(_) => Err(format!("{link:?} does not answer")),
+        Err(_) => Err(format!("{link:?} did not respond")),
     }
 }
 
 /// Lends what a peer asks for, if this broker has it.
 pub(super) async fn lend(groups: &Groups, request: proto::LendRequest) -> Result<proto::LendReply, Status> {
-    let group = wire::group(&request.group.ok_or_else(|| Status::invalid_argument("no group"))?)?;
-    let witness = request.witness.ok_or_else(|| Status::invalid_argument("no witness"))?;
+    let group = wire::group(&request.group.ok_or_else(|| Status::invalid_argument("missing group"))?)?;
+    let witness = request.witness.ok_or_else(|| Status::invalid_argument("missing witness entry id"))?;
     let witness = id(witness);
     let range = RaftIndex(request.first)..RaftIndex(request.end);
     if range.is_empty() {
-        return Err(Status::invalid_argument("no entries are asked for"));
+        return Err(Status::invalid_argument("the requested entry range is empty"));
     }
-    let log = groups.log(group).ok_or_else(|| Status::not_found(format!("{group} is not open here")))?;
+    let log = groups.log(group).ok_or_else(|| Status::not_found(format!("{group} is not open on this broker")))?;
     let (tell, lent) = tokio::sync::oneshot::channel();
     let (disk, max_bytes) = (log.disk(), request.max_bytes.min(LENT_BYTES_MAX));
     disk.offload(Lane::Read, Box::new(move || drop(tell.send(log.read_for_repair(range, witness, max_bytes)))));
-    let lent = lent.await.map_err(|_| Status::unavailable("this broker stops"))?;
+    let lent = lent.await.map_err(|_| Status::unavailable("this broker is stopping"))?;
     match lent {
         Ok(entries) => Ok(proto::LendReply { entries }),
         Err(error @ LogError::NoSuchEntries { .. }) => Err(Status::out_of_range(error.to_string())),
@@ -106,14 +106,14 @@ pub(crate) async fn end(link: &Link, group: PartitionId, holds: Option<LogId>) -
             Ok(End { last: last.map(id), committed: committed.map(id), holds, serves })
         }
         Ok(Err(status)) => Err(format!("{link:?}: {}", status.message())),
-        Err(_) => Err(format!("{link:?} does not answer")),
+        Err(_) => Err(format!("{link:?} did not respond")),
     }
 }
 
 /// Tells a peer what this broker has of a group's log.
 pub(super) fn tell_end(node: &Node, request: proto::EndRequest) -> Result<proto::EndReply, Status> {
-    let group = wire::group(&request.group.ok_or_else(|| Status::invalid_argument("no group"))?)?;
-    let log = node.groups().log(group).ok_or_else(|| Status::not_found(format!("{group} is not open here")))?;
+    let group = wire::group(&request.group.ok_or_else(|| Status::invalid_argument("missing group"))?)?;
+    let log = node.groups().log(group).ok_or_else(|| Status::not_found(format!("{group} is not open on this broker")))?;
     let End { last, committed, holds, serves } = End::here(node, &log, request.holds.map(id));
     Ok(proto::EndReply { last: last.map(put_id), committed: committed.map(put_id), holds, serves, offsets: Vec::new() })
 }

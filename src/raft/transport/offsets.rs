@@ -34,7 +34,7 @@ pub(crate) async fn ask(link: &Link, partitions: &[PartitionId]) -> Vec<(Partiti
 pub(super) fn report(groups: &Groups, asked: Vec<proto::Group>) -> Result<proto::EndReply, Status> {
     if asked.len() > PARTITIONS_MAX {
         return Err(Status::out_of_range(format!(
-            "the offsets of more than {PARTITIONS_MAX} partitions are asked for"
+            "cannot request the offsets of more than {PARTITIONS_MAX} partitions"
         )));
     }
     let offsets = asked.into_iter().filter_map(|group| {

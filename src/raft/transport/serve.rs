@@ -130,7 +130,7 @@ where
             (_, Some(other)) if name == O::NAME && (is_hello || !self.only_beats) => other.call(call),
             (Some((_, liveness)), _) if name == <LivenessServer<Service> as NamedService>::NAME => liveness.call(call),
             (Some(_), _) if self.only_beats => {
-                Box::pin(async { Ok(tonic::Status::unimplemented("this connection is for beats").into_http()) })
+                Box::pin(async { Ok(tonic::Status::unimplemented("this connection only serves heartbeats").into_http()) })
             }
             // An unknown call is answered as gRPC has it.
             (Some((replication, _)), _) => replication.call(call),
@@ -139,7 +139,7 @@ where
                 if let (Some(heard), Some(cluster)) = (&self.heard, cluster.filter(|id| !id.is_empty())) {
                     heard(cluster);
                 }
-                Box::pin(async { Ok(tonic::Status::unavailable("this broker has no cluster yet").into_http()) })
+                Box::pin(async { Ok(tonic::Status::unavailable("this broker has not joined a cluster yet").into_http()) })
             }
         }
     }

@@ -84,7 +84,7 @@ impl Service {
     fn member(&self, target: Option<proto::Target>) -> Result<Arc<dyn ReplicaHandle>, (Reason, String)> {
         let target = wire::target(target).map_err(|error| (Reason::Malformed, error.to_string()))?;
         self.node.groups().get(target.group, target.replica).ok_or_else(|| {
-            let text = format!("replica {} of {} is not open here", target.replica, target.group);
+            let text = format!("replica {} of {} is not open on this broker", target.replica, target.group);
             (Reason::NoReplica, text)
         })
     }
@@ -100,7 +100,7 @@ fn compare_clusters(mine: &str, theirs: Option<&[u8]>) -> Result<(), Status> {
         return Ok(());
     }
     let theirs = String::from_utf8_lossy(theirs.unwrap_or_default()).into_owned();
-    Err(Status::failed_precondition(format!("this broker is of cluster {mine}, not of {theirs:?}")))
+    Err(Status::failed_precondition(format!("this broker belongs to cluster {mine}, not {theirs:?}")))
 }
 
 impl From<Malformed> for Status {
@@ -142,13 +142,13 @@ impl Replication for Service {
                 asked.map_err(Status::unavailable)?;
                 return Ok(Response::new(proto::VoteReply::default()));
             }
-            Kind::Unspecified => return Err(Status::invalid_argument("what is asked?")),
+            Kind::Unspecified => return Err(Status::invalid_argument("the vote request kind is unspecified")),
         };
         let candidacy = VoteRequest { vote, last_log_id: last, leadership_transfer: request.transfer };
         let is_pre = request.kind() == Kind::PreVote;
         // In a task of its own: what became of the vote must be noted even if the candidate stops waiting.
         let voting = vote_for(Arc::clone(&self.node), member, target.group, candidacy, asked, is_pre);
-        let answer = tokio::spawn(voting).await.map_err(|_| Status::aborted("this broker stops"))??;
+        let answer = tokio::spawn(voting).await.map_err(|_| Status::aborted("this broker is stopping"))??;
         Ok(Response::new(proto::VoteReply {
             vote: encode_vote(&answer.vote),
             granted: answer.vote_granted,
@@ -163,9 +163,9 @@ impl Replication for Service {
         self.check(&request)?;
         let mut chunks = request.into_inner();
         let first = chunks.message().await?.and_then(|chunk| chunk.head);
-        let head = first.ok_or_else(|| Status::invalid_argument("a snapshot without a head"))?;
+        let head = first.ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         if head.size_bytes > SNAPSHOT_BYTES_MAX {
-            return Err(Status::out_of_range(format!("a snapshot of {} bytes", head.size_bytes)));
+            return Err(Status::out_of_range(format!("the snapshot is too large: {} bytes", head.size_bytes)));
         }
         let member = self.member(head.target).map_err(|(_, text)| Status::not_found(text))?;
         let vote = wire::vote(&head.vote)?;
@@ -173,17 +173,17 @@ impl Replication for Service {
         while let Some(chunk) = chunks.message().await? {
             bytes.extend_from_slice(&chunk.data);
             if bytes.len() as u64 > head.size_bytes {
-                return Err(Status::out_of_range("a snapshot that is longer than was said"));
+                return Err(Status::out_of_range("the snapshot is longer than its declared size"));
             }
         }
         if (bytes.len() as u64) < head.size_bytes {
-            return Err(Status::data_loss("a snapshot that is shorter than was said"));
+            return Err(Status::data_loss("the snapshot is shorter than its declared size"));
         }
         if crc32c(&[&bytes]) != head.crc {
-            return Err(Status::data_loss("a snapshot that was damaged on its way"));
+            return Err(Status::data_loss("the snapshot was corrupted in transit"));
         }
         let snapshot = Checkpoint::from_bytes(bytes.into())
-            .ok_or_else(|| Status::invalid_argument("a snapshot that cannot be read"))?;
+            .ok_or_else(|| Status::invalid_argument("the snapshot cannot be decoded"))?;
         // A leader that does not know how far this replica is may send a snapshot that it has applied already.
         let needs_cleaned = head.is_cleaned && !member.has_applied(snapshot.id.index);
         if let Some(log) =
@@ -250,7 +250,7 @@ impl Liveness for Service {
         let (from, beat) = wire::beat(request.into_inner())?;
         let ack = self.node.heard(from, beat);
         let ack = ack.ok_or_else(|| {
-            Status::not_found(format!("broker {} does not belong to this cluster, or has sent a later beat", from.0))
+            Status::not_found(format!("broker {} does not belong to this cluster, or has already sent a newer heartbeat", from.0))
         })?;
         self.node.full_disks.set(from, is_disk_full);
         Ok(Response::new(wire::put_ack(ack)))

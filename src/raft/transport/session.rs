@@ -127,16 +127,16 @@ where
                         Err(refused) => self.end(&refused),
                     });
                 }
-                Event::Reply(None) => return Some(self.end("the connection broke")),
+                Event::Reply(None) => return Some(self.end("the connection was lost")),
                 Event::Silence => {
                     self.session.iter().for_each(Session::give_up);
-                    return Some(self.end("no answer"));
+                    return Some(self.end("timed out waiting for a response"));
                 }
                 Event::Allowed(budget) => {
                     let (frame, bytes, _) = self.next.take().expect("it was waited for");
                     let budget = Arc::new(budget);
                     if !self.session.as_ref().is_some_and(|session| session.send(frame, &budget)) {
-                        return Some(self.end("the connection broke"));
+                        return Some(self.end("the connection was lost"));
                     }
                     self.sent.push_back(Sent { bytes, at: Instant::now(), _budget: budget });
                     self.sent_bytes += bytes;
@@ -166,7 +166,7 @@ where
     fn prepare(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), &'static str> {
         let fills = self.route.fills(&request);
         if !self.is_on_its_way() {
-            return Err("no address of it is known");
+            return Err("the broker's address is unknown");
         }
         let session = self.session.as_ref().expect("it is on its way");
         let mut frame = wire::put_append(session.number(), request);

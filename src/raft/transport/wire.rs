@@ -17,7 +17,7 @@ use crate::raft::types::{
 
 /// What a peer sent cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message of a peer cannot be read: {0}")]
+#[error("malformed message from a peer: {0}")]
 pub struct Malformed(pub &'static str);
 
 /// The replica that a message is for.
@@ -42,8 +42,8 @@ impl From<Target> for proto::Target {
 
 /// Reads a target.
 pub fn target(wire: Option<proto::Target>) -> Result<Target, Malformed> {
-    let wire = wire.ok_or(Malformed("no target"))?;
-    let topic = wire.topic_id.as_ref().try_into().map_err(|_| Malformed("a topic id of another size"))?;
+    let wire = wire.ok_or(Malformed("missing target"))?;
+    let topic = wire.topic_id.as_ref().try_into().map_err(|_| Malformed("invalid topic id length"))?;
     let group = PartitionId { topic: TopicId(topic), partition: PartitionIndex(wire.partition) };
     let replica = ReplicaId { broker: BrokerId(wire.broker), incarnation: Incarnation(wire.incarnation) };
     Ok(Target { group, replica })
@@ -62,7 +62,7 @@ pub fn id(wire: &proto::LogId) -> RaftLogId {
 
 /// Reads a vote.
 pub fn vote(wire: &[u8]) -> Result<RaftVote, Malformed> {
-    decode_vote(wire).map_err(|_| Malformed("a vote"))
+    decode_vote(wire).map_err(|_| Malformed("invalid vote"))
 }
 
 /// A request on the wire.
@@ -87,7 +87,7 @@ fn put_entry(from: RaftEntry) -> proto::Entry {
         }
         EntryPayload::Normal(Command::Machine(command)) => Some(entry::Payload::Command(command)),
         EntryPayload::Normal(Command::Conditional(..) | Command::Stored(_)) => {
-            unreachable!("what is replicated is read from the log, as it was stored")
+            unreachable!("replicated entries are always read from the log in their stored form")
         }
     };
     let crc = checked(payload.as_ref()).map_or(0, |bytes| crc32c(&[bytes]));
@@ -111,7 +111,7 @@ pub fn append(frame: proto::AppendFrame) -> Result<AppendEntriesRequest<TypeConf
         let entry = read_entry(wire)?;
         // The Raft core does not check this.
         if entry.log_id.index() != index {
-            return Err(Malformed("entries that do not follow on each other"));
+            return Err(Malformed("entry indexes are not consecutive"));
         }
         entries.push(entry);
     }
@@ -124,12 +124,12 @@ pub fn append(frame: proto::AppendFrame) -> Result<AppendEntriesRequest<TypeConf
 }
 
 fn read_entry(wire: proto::Entry) -> Result<RaftEntry, Malformed> {
-    let log_id = wire.id.as_ref().map(id).ok_or(Malformed("an entry without id"))?;
+    let log_id = wire.id.as_ref().map(id).ok_or(Malformed("missing entry id"))?;
     if checked(wire.payload.as_ref()).is_some_and(|bytes| crc32c(&[bytes]) != wire.crc) {
-        return Err(Malformed("a command or membership whose CRC does not match"));
+        return Err(Malformed("CRC mismatch in a command or membership entry"));
     }
     let payload = match wire.payload {
-        None if wire.crc != 0 => return Err(Malformed("an entry of a kind that only a newer version of Ottla knows")),
+        None if wire.crc != 0 => return Err(Malformed("unknown entry type that requires a newer version of Ottla")),
         None => EntryPayload::Blank,
         Some(entry::Payload::Records(batch)) => {
             check_batch(&batch, wire.id.as_ref().map_or(0, |id| id.term))?;
@@ -137,7 +137,7 @@ fn read_entry(wire: proto::Entry) -> Result<RaftEntry, Malformed> {
         }
         Some(entry::Payload::Command(command)) => EntryPayload::Normal(Command::Machine(command)),
         Some(entry::Payload::Membership(bytes)) => {
-            EntryPayload::Membership(decode_membership(&bytes).map_err(|_| Malformed("a membership"))?)
+            EntryPayload::Membership(decode_membership(&bytes).map_err(|_| Malformed("invalid membership"))?)
         }
     };
     Ok(RaftEntry { log_id, payload })
@@ -145,15 +145,15 @@ fn read_entry(wire: proto::Entry) -> Result<RaftEntry, Malformed> {
 
 /// Checks a batch: one that was damaged on its way must not be stored, or end the core that would store it.
 fn check_batch(batch: &Bytes, term: u64) -> Result<(), Malformed> {
-    let header = BatchHeader::parse(batch).map_err(|_| Malformed("a batch without a header"))?;
+    let header = BatchHeader::parse(batch).map_err(|_| Malformed("invalid batch header"))?;
     if header.size_bytes() != batch.len() || header.magic != MAGIC {
-        return Err(Malformed("a batch of another length or format than it says"));
+        return Err(Malformed("the batch has the wrong length or magic byte"));
     }
     // Base offset and epoch lie outside the CRC; the log compares the offset with its own.
     if u64::try_from(header.leader_epoch) != Ok(term) || header.last_offset_delta < 0 {
-        return Err(Malformed("a batch of another epoch than its entry"));
+        return Err(Malformed("the batch's leader epoch does not match the entry's term"));
     }
-    if crc_matches(batch) { Ok(()) } else { Err(Malformed("a batch whose CRC does not match")) }
+    if crc_matches(batch) { Ok(()) } else { Err(Malformed("CRC mismatch in a batch")) }
 }
 
 /// A group on the wire.
@@ -167,7 +167,7 @@ pub fn put_group(group: PartitionId) -> proto::Group {
 /// # Errors
 /// If its topic id has another size.
 pub fn group(wire: &proto::Group) -> Result<PartitionId, Malformed> {
-    let topic = wire.topic_id.as_ref().try_into().map_err(|_| Malformed("a topic id of another size"))?;
+    let topic = wire.topic_id.as_ref().try_into().map_err(|_| Malformed("invalid topic id length"))?;
     Ok(PartitionId { topic: TopicId(topic), partition: PartitionIndex(wire.partition) })
 }
 
@@ -202,7 +202,7 @@ pub fn put_beat(from: BrokerId, beat: Beat) -> proto::BeatRequest {
 /// Reads a beat, and its sender.
 pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
     let claim = |claim: &proto::Claim| {
-        let named = claim.group.as_ref().ok_or(Malformed("a claim without a group"))?;
+        let named = claim.group.as_ref().ok_or(Malformed("missing group in a leadership claim"))?;
         Ok((group(named)?, Term(claim.term)))
     };
     let relay = |relay: &proto::Relay| {
@@ -210,7 +210,7 @@ pub fn beat(wire: proto::BeatRequest) -> Result<(BrokerId, Beat), Malformed> {
         Ok(Relay { broker: BrokerId(relay.broker), claimed })
     };
     let behind = |behind: &proto::Behind| {
-        let named = behind.group.as_ref().ok_or(Malformed("a group without a name"))?;
+        let named = behind.group.as_ref().ok_or(Malformed("missing group in a lag report"))?;
         Ok((group(named)?, behind.brokers.iter().copied().map(BrokerId).collect()))
     };
     let beat = Beat {
@@ -295,7 +295,7 @@ pub fn result(reply: proto::AppendReply) -> Result<StreamAppendResult<TypeConfig
             Err(malformed) => Err(malformed.to_string()),
         },
         Some(append_reply::Outcome::Refusal(refusal)) => Err(refusal.message),
-        None => Err("an answer that says nothing".to_owned()),
+        None => Err("the response is empty".to_owned()),
     }
 }
 
