@@ -1,5 +1,4 @@
-//! Appends a batch in two steps: it is handed over, then its outcome is awaited. So the batches of a connection go in
-//! their order, while the outcomes of earlier ones are still to come.
+//! Appends a batch in two steps: first enqueue it, then await its outcome. This keeps a connection's batches in order while earlier batches are still in flight.
 
 use std::sync::Arc;
 
@@ -14,44 +13,42 @@ use crate::machine::transaction_state::Admission;
 use crate::protocol::batch::BatchHeader;
 use crate::raft::reserve::Purpose;
 
-/// How often a wait looks whether the leader may still serve.
+/// How often a pending append checks whether the leader still holds its lease.
 const LEASE_LOOK: Duration = Duration::from_millis(100);
-/// A leader that has had no lease for this long is cut off from the others: they may have a new leader.
+/// A leader that has had no lease for this long is considered partitioned from its followers, which may have elected a new leader.
 const CUT_OFF_AFTER: Duration = Duration::from_millis(400);
 
-/// A batch that was handed to its partition.
+/// A batch that has been submitted to its partition and is awaiting its outcome.
 pub struct Appended {
     replica: Arc<Replica>,
     outcome: oneshot::Receiver<Result<Submitted, SubmitError>>,
-    /// Since when the leader has had no lease, as far as this wait has looked.
+    /// When this append first observed that the leader had lost its lease.
     cut_off: Option<Instant>,
 }
 
-/// What a wait for a batch's outcome has ended with.
+/// The result of waiting for an append's outcome.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Waited {
-    /// The outcome.
+    /// The append succeeded or failed.
     Outcome(Result<Submitted, SubmitError>),
-    /// The leader is cut off from the others, and cannot commit. The batch may still be committed: wait again for the
-    /// outcome.
+    /// The leader is partitioned from its followers and cannot commit. The batch may still be committed, and the caller can keep waiting for the outcome.
     CutOff,
-    /// Time is up. The batch may still be committed.
+    /// The deadline passed. The batch may still be committed.
     TimeUp,
 }
 
 impl Replica {
-    /// Hands a batch to the partition: one whole v2 batch that has passed every check which needs no state. Waits while
-    /// the queue is full, so that one connection's batches stay in order.
+    /// Submits a batch to the partition. `batch` must be one whole v2 batch that has passed all stateless checks. Waits while the queue is full, so that a connection's batches stay in order.
     pub async fn append(self: &Arc<Self>, batch: Bytes, header: BatchHeader) -> Appended {
         self.append_as(batch, header, Admission::Unverified).await
     }
 
-    /// As [`Replica::append`], for a batch that may belong to a transaction.
+    /// Like [`Replica::append`], but for a batch that may belong to a transaction.
     pub async fn append_as(self: &Arc<Self>, batch: Bytes, header: BatchHeader, admission: Admission) -> Appended {
         self.append_for(batch, header, admission, Purpose::Records).await
     }
 
-    /// As [`Replica::append_as`]. With [`Purpose::Commands`] the batch may use the reserve of a full disk.
+    /// Like [`Replica::append_as`], but with [`Purpose::Commands`] the batch may use the space held in reserve on a full disk.
     pub(crate) async fn append_for(
         self: &Arc<Self>,
         batch: Bytes,
@@ -60,7 +57,7 @@ impl Replica {
         purpose: Purpose,
     ) -> Appended {
         let (tell, outcome) = oneshot::channel();
-        // The receiver is gone if the client's connection is.
+        // The receiver is gone if the client has disconnected.
         let done = Box::new(move |result| drop(tell.send(result)));
         self.submit_for(Submission { batch, header, admission, done }, purpose).await;
         Appended { replica: Arc::clone(self), outcome, cut_off: None }
@@ -68,7 +65,7 @@ impl Replica {
 }
 
 impl Appended {
-    /// Waits for the outcome. To be called until it has returned that.
+    /// Waits for the append's outcome. May be called repeatedly until it returns [`Waited::Outcome`], but not after that.
     pub async fn outcome(&mut self, deadline: Option<Instant>) -> Waited {
         loop {
             let look = Instant::now() + LEASE_LOOK;
@@ -87,8 +84,7 @@ impl Appended {
         }
     }
 
-    /// Waits until so many replicas hold the batch, which is committed, and all that is by now. Returns whether they do
-    /// in time, while this replica leads.
+    /// Waits until at least `replicas` replicas have every entry committed so far, including this batch, which must already be committed. Returns `false` if the deadline passes or this replica loses leadership first.
     pub async fn is_held_by(&self, replicas: usize, deadline: Option<Instant>) -> bool {
         let committed = self.replica.watermarks().applied.map_or(RaftIndex(0), |applied| applied.index);
         let held = self.replica.group().is_held_by(replicas, committed);

@@ -17,12 +17,12 @@ async fn who_waits_for_a_leader_that_is_cut_off_is_told_and_may_go_on_waiting() 
         let began = Instant::now();
         (appended.outcome(Some(began + Duration::from_secs(seconds))).await, began.elapsed())
     };
-    assert_eq!(wait(term, 9).await.0, Waited::TimeUp, "a slow commit is no reason to go");
+    assert_eq!(wait(term, 9).await.0, Waited::TimeUp, "a slow commit should not count as a network partition");
     let (waited, took) = wait(None, 9).await;
     assert_eq!(waited, Waited::CutOff);
     assert!(took >= CUT_OFF_AFTER && took <= CUT_OFF_AFTER + 2 * LEASE_LOOK, "{took:?}");
-    assert_eq!(wait(None, 9).await.0, Waited::CutOff, "it still is");
-    assert_eq!(wait(term, 1).await.0, Waited::TimeUp, "the lease came back");
+    assert_eq!(wait(None, 9).await.0, Waited::CutOff, "the leader still has no lease");
+    assert_eq!(wait(term, 1).await.0, Waited::TimeUp, "the leader has regained its lease");
     let committed = Submitted { base_offset: Offset(7), duplicate: false };
     tell.send(Ok(committed)).unwrap();
     assert_eq!(wait(None, 9).await.0, Waited::Outcome(Ok(committed)));

@@ -1,26 +1,26 @@
-//! What an operator is told of a partition's compaction.
+//! The compaction status of a partition, as reported to operators.
 
 use serde::{Deserialize, Serialize};
 
-/// A partition's compaction at its leader's last look.
+/// A partition's compaction status as of the leader's last check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct CompactionStatus {
-    /// The size of all its segments.
+    /// The total size of the partition's segments.
     pub size_bytes: u64,
-    /// The size of the cleaned segments.
+    /// The size of the compacted segments.
     pub cleaned_bytes: u64,
-    /// About how much is not cleaned, the active segment included.
+    /// The approximate number of bytes not yet compacted, including the active segment.
     pub dirty_bytes: u64,
-    /// The offset below which it is cleaned.
+    /// The offset below which the log is compacted.
     pub cleaned_end: i64,
-    /// When all replicas last had cleaned new records, in milliseconds since the Unix epoch.
+    /// When all replicas last finished compacting new records, in milliseconds since the Unix epoch.
     pub last_cleaning_ms: Option<i64>,
-    /// What the next cleaning, or the end of this one, waits for.
+    /// The condition that the current or next compaction pass is waiting for.
     pub waits_for: Option<String>,
-    /// Whether that is a failure: damage, a full disk.
+    /// Whether `waits_for` describes a failure, such as corruption or a full disk.
     pub is_blocked: bool,
-    /// Operators' requests for a cleaning that the leader has not carried out yet.
+    /// The number of manual compaction requests that the leader has not yet carried out.
     pub requests: u32,
 }

@@ -1,4 +1,4 @@
-//! A partition on a disk that fills up: what its producers and consumers are told, and how it recovers.
+//! Tests a partition on a disk that fills up: the responses to producers and consumers, and recovery once space is freed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::raft::{Node, Peers};
 use crate::sync::Mutex;
 
 const ID: PartitionId = PartitionId { topic: TopicId([9; 16]), partition: PartitionIndex(0) };
-/// The size of the only record of a batch.
+/// The value size of the single record in each test batch.
 pub(crate) const BATCH_BYTES: usize = 20_000;
 const CAPACITY: u64 = 12 << 20;
 
@@ -40,7 +40,7 @@ pub(crate) struct Life {
     journal: Arc<Journal>,
 }
 
-/// A topic's configs, from names and values.
+/// Builds a topic config from name-value pairs.
 pub(crate) fn config(values: &[(&str, &str)]) -> Arc<TopicConfig> {
     let values: Values = values.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
     let none = Values::default();
@@ -51,7 +51,7 @@ async fn live(disk: MemDisk, config: Arc<TopicConfig>) -> Life {
     open(disk, config, PartitionMachine::default()).await
 }
 
-/// Opens a partition, which begins with `machine` if it is new.
+/// Opens a partition. A new partition uses `machine` as its initial state.
 pub(crate) async fn open(disk: MemDisk, config: Arc<TopicConfig>, machine: PartitionMachine) -> Life {
     let shared: Arc<dyn crate::log::disk::Disk> = Arc::new(disk.clone());
     let journal = Journal::open(Arc::clone(&shared)).or_else(|_| Journal::create(Arc::clone(&shared))).unwrap();
@@ -111,21 +111,21 @@ impl Life {
                 Err(other) => panic!("{other}"),
             }
         }
-        panic!("the disk does not fill up");
+        panic!("the disk never filled up");
     }
 
     fn read(&self, offset: i64) -> Result<usize, ReadError> {
         let end = self.replica.watermarks().high_watermark;
         match self.replica.log().read(Offset(offset), 1, end)? {
             Reading::Fetched(fetched) => Ok(fetched.bytes),
-            Reading::NeedsDevice(_) => panic!("it was just written"),
+            Reading::NeedsDevice(_) => panic!("a batch that was just written should be cached"),
         }
     }
 
-    /// Does a round of housekeeping for the partition.
+    /// Runs one round of housekeeping for the partition.
     async fn housekeeping(&self) {
         if let Some(due) = self.replica.retention_due(Timestamp(1 << 40), true).unwrap() {
-            self.replica.move_log_start(due.log_start).await.expect("a full disk takes what makes room on it");
+            self.replica.move_log_start(due.log_start).await.expect("a full disk should accept commands that free space");
         }
         if self.replica.take_purgeable() {
             self.replica.roll_below_log_start().unwrap();
@@ -134,7 +134,7 @@ impl Life {
         }
     }
 
-    /// Waits for the purge, which happens in the group's core.
+    /// Waits for the Raft core to purge the log beyond `before`.
     async fn purged(&self, before: Option<LogId>) {
         for _ in 0..500 {
             if self.replica.log().state().purged > before {
@@ -144,7 +144,7 @@ impl Life {
         }
         let segments = self.replica.log().segments();
         panic!(
-            "nothing was purged of {segments:#?}, at {:?} with {:#?}",
+            "nothing was purged: segments {segments:#?}, watermarks {:?}, journal {:#?}",
             self.replica.watermarks(),
             self.journal.group(ID)
         );
@@ -160,7 +160,7 @@ async fn a_full_disk_refuses_batches_serves_reads_and_recovers_when_retention_ma
         let held = life.fill().await;
         assert!(held > 50, "{held} records");
         for offset in 0..held {
-            assert!(life.read(offset).expect("reads go on") > BATCH_BYTES);
+            assert!(life.read(offset).expect("reads should work on a full disk") > BATCH_BYTES);
         }
         assert!(matches!(life.produce().await, Err(SubmitError::StorageFull(ID))), "still full");
         life.replica.configure(config(&[kept[0], setting]));
@@ -180,25 +180,25 @@ async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_an
     for _ in 0..130 {
         life.produce().await.unwrap();
     }
-    // From now on the disk has only the room that the logs and the journal have reserved.
+    // From here on, the only space left is the space that the logs and the journal have already reserved.
     life.disk.set_capacity(Some(0));
     life.fill().await;
     for start in 1..20 {
-        life.replica.move_log_start(Offset(start)).await.expect("a command finds room");
+        life.replica.move_log_start(Offset(start)).await.expect("a command should fit in the reserved space");
     }
     assert_eq!(life.replica.watermarks().log_start, Offset(19));
     let held = life.replica.watermarks().high_watermark.0;
-    // After a restart, a term begins with an entry of Raft's own.
+    // After a restart, the new term starts with a blank entry, which also needs space.
     let life = live(life.disk.crash_process(), config).await;
     assert_eq!(life.fill().await, held);
     assert!(life.read(held - 1).is_ok());
-    life.replica.move_log_start(Offset(60)).await.expect("a command finds room");
+    life.replica.move_log_start(Offset(60)).await.expect("a command should fit in the reserved space");
     let used = life.disk.clone();
     life.replica.group().checkpoint().await;
     life.replica.group().purge().await;
     life.purged(None).await;
     used.set_capacity(Some(CAPACITY));
-    assert_eq!(life.produce().await.expect("there is room").base_offset, Offset(held));
+    assert_eq!(life.produce().await.expect("space has been freed").base_offset, Offset(held));
 }
 
 #[tokio::test]
@@ -217,11 +217,11 @@ async fn commands_without_end_on_a_full_disk_are_refused_before_raft_sees_them()
                 refused = Some(n);
                 break;
             }
-            Err(other) => panic!("the group ended: {other}"),
+            Err(other) => panic!("the group stopped: {other}"),
         }
     }
-    let refused = refused.expect("what is kept is not endless");
-    assert!(refused > 50, "{refused} commands found room");
+    let refused = refused.expect("the reserved space should run out");
+    assert!(refused > 50, "only {refused} commands fit in the reserved space");
     life.disk.set_capacity(None);
-    life.produce().await.expect("the group lives");
+    life.produce().await.expect("the group should still be running");
 }

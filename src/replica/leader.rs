@@ -1,10 +1,6 @@
-//! The leader's decisions ahead of the commit: on batches that follow others which are not committed yet.
+//! Lets the leader validate a batch while earlier batches are still uncommitted.
 //!
-//! The leader decides against committed state plus an overlay of undecided batches, and predicts the index and offset
-//! of each proposal. The predictions hold because one task proposes, in order. The first proposal that is not appended
-//! as predicted poisons the overlay. Nothing is decided then until everything appended is applied and the overlay is
-//! rebuilt (`overlay-predicts`). Every answer that rests on an undecided batch, a refusal too, waits until that very
-//! entry is applied (`reply-names-its-entry`).
+//! The leader validates against the committed state plus an overlay of in-flight batches, and predicts the index and offset of each proposal. The predictions hold because a single task proposes in order. The first proposal that is not appended as predicted poisons the overlay. The leader then makes no decisions until all appended entries are applied and the overlay is rebuilt (`overlay-predicts`). Any response that depends on an in-flight batch, including a rejection, is delayed until that batch's entry is applied (`reply-names-its-entry`).
 
 use std::collections::BTreeMap;
 
@@ -14,87 +10,85 @@ use crate::machine::producer_state::{PendingBatches, Refusal, Verdict};
 use crate::machine::transaction_state::{Admission, TransactionalProducer};
 use crate::protocol::batch::BatchHeader;
 
-/// What to do with a batch.
+/// The leader's decision about a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Propose it; it will get this place.
+    /// Propose the batch, which is predicted to land at this position.
     Propose(Place),
-    /// Answer now: nothing undecided is involved.
+    /// Respond immediately, because the response does not depend on an in-flight entry.
     Now(Answer),
-    /// Answer once the entry at this index is applied.
+    /// Respond once the entry at this index is applied.
     After(RaftIndex, Answer),
-    /// A proposal has failed: nothing is decided before [`Leader::is_ready`] holds.
+    /// A proposal has failed, so no decision can be made until [`Leader::is_ready`] returns `true`.
     NotNow,
 }
 
-/// The state of the replica that its leader decides on.
+/// The replica state on which the leader bases its decisions.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaProgress {
-    /// The term in which this replica may propose, if it may.
+    /// The current term, if this replica may propose.
     pub term: Option<Term>,
     /// The last entry of the log.
     pub last: Option<LogId>,
     /// The log end offset.
     pub next_offset: Offset,
-    /// The last entry that is applied.
+    /// The last applied entry.
     pub applied: Option<LogId>,
 }
 
-/// The predicted place of a proposal.
+/// The predicted log position of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The entry's index.
     pub index: RaftIndex,
-    /// The offset of its first record.
+    /// The offset of the entry's first record.
     pub base_offset: Offset,
 }
 
-/// An answer that needs no proposal.
+/// The response to a batch that is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The batch was appended before, at this offset (an idempotent retry).
+    /// The batch is an idempotent retry and was already appended at this offset.
     Duplicate(Offset),
-    /// The batch is refused.
+    /// The batch is rejected.
     Refused(Refusal),
 }
 
-/// How one partition's leader decides ahead of the commit. The caller brings committed state and the outcomes of
-/// proposals.
+/// The state that a partition leader uses to validate batches ahead of the commit. The caller supplies the committed state and reports the outcome of each proposal.
 #[derive(Debug)]
 pub struct Leader {
     term: Term,
     next: Place,
     overlay: PendingBatches,
-    /// Transactional producers with proposals that are not applied yet: the last one, and the state after it.
+    /// For each transactional producer with in-flight proposals, its last proposal and its state after that proposal.
     transactional: BTreeMap<ProducerId, (LogId, TransactionalProducer)>,
-    /// The producer of each such proposal.
+    /// The producer of each in-flight transactional proposal, by index.
     transactional_at: BTreeMap<RaftIndex, ProducerId>,
-    /// Bytes of proposals that are not applied yet, by index.
+    /// The size in bytes of each proposal that is not yet applied, by index.
     in_flight: BTreeMap<RaftIndex, u64>,
     in_flight_bytes: u64,
     poisoned: bool,
-    /// The first batch of each producer, by epoch and sequence, that was refused with a retriable error. Later ones
-    /// must not be taken before it comes again.
+    /// For each producer, the earliest batch that was rejected with a retriable error. The producer's later batches must not be accepted until that batch is retried.
     sent_back: BTreeMap<ProducerId, SentBack>,
 }
 
-/// A batch that was refused with a retriable error.
+/// A batch that was rejected with a retriable error and is expected to be retried.
 #[derive(Clone, Copy, Debug)]
 struct SentBack {
     epoch: i16,
     sequence: i32,
-    /// How many later batches may still be refused because this one is missing.
+    /// How many more of the producer's later batches may be rejected while waiting for this one.
     waits: u8,
 }
 
-/// How many later batches of a producer are refused because one is missing. After that, its producer has given it up.
+/// The maximum number of later batches that are rejected while waiting for a retry. After that, the producer is assumed to have dropped the missing batch.
 const WAITS_MAX: u8 = 100;
 
-/// The most producers in `sent_back`.
+/// The maximum number of producers tracked in `sent_back`.
 const SENT_BACK_MAX: usize = 10_000;
 
 impl Leader {
-    /// Creates a leader in `term` whose next entry gets `next`. Everything before that is applied.
+    /// Creates a leader for `term` whose next entry lands at `next`. All earlier entries must be applied.
     #[must_use]
     pub fn new(term: Term, next: Place) -> Self {
         Self {
@@ -110,8 +104,7 @@ impl Leader {
         }
     }
 
-    /// Notes that a batch was refused with a retriable error. Its producer will send it again, but later batches may
-    /// arrive before. An unknown producer may begin with any batch, and would go on without the missing one.
+    /// Records that a batch was rejected with a retriable error. The producer will retry it, but its later batches may arrive first. An unknown producer may start at any sequence number, so without this record the leader would accept those batches and leave a gap.
     pub fn send_back(&mut self, header: &BatchHeader) {
         if !header.has_producer() || header.is_control() {
             return;
@@ -127,10 +120,9 @@ impl Leader {
         }
     }
 
-    /// Returns whether a batch must wait for an earlier one of its producer that was refused with a retriable error. An
-    /// out-of-order error would have the producer begin a new epoch, and send again as new what is stored and not
-    /// acknowledged yet. The batch waits only if the refused one is exactly what is missing: the producer may have
-    /// given up any other.
+    /// Returns whether a batch must wait for the retry of an earlier batch from the same producer.
+    ///
+    /// Returning an out-of-order error instead would make the producer bump its epoch and resend stored but unacknowledged batches as new ones. The batch only waits if the rejected batch is exactly the next expected one, because the producer may have dropped any other batch.
     pub fn comes_too_soon(&mut self, committed: &PartitionMachine, header: &BatchHeader) -> bool {
         let producer = ProducerId(header.producer_id);
         let Some(noted) = self.sent_back.get_mut(&producer) else { return false };
@@ -142,6 +134,7 @@ impl Leader {
         let is_behind = header.producer_epoch == epoch && is_before(missing, header.base_sequence);
         let waits =
             is_behind && expected.is_none_or(|(known, next)| missing == if known.0 == epoch { next } else { 0 });
+
         if is_over || (waits && noted.waits == 0) {
             self.sent_back.remove(&producer);
             return false;
@@ -150,8 +143,7 @@ impl Leader {
         waits
     }
 
-    /// Returns whether an unknown producer begins with a batch that is not its first. It may have sent the earlier ones
-    /// to this broker before the replica could take them.
+    /// Returns whether an unknown producer starts with a nonzero sequence number. Its earlier batches may have reached this broker before the replica was ready to accept them.
     #[must_use]
     pub fn begins_in_the_middle(&self, committed: &PartitionMachine, header: &BatchHeader) -> bool {
         header.has_producer()
@@ -159,45 +151,44 @@ impl Leader {
             && committed.producers().expected(&self.overlay, ProducerId(header.producer_id)).is_none()
     }
 
-    /// The term in which this leader proposes.
+    /// Returns the term in which this leader proposes.
     #[must_use]
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// Bytes that were proposed and are not applied yet.
+    /// Returns the number of bytes that are proposed but not yet applied.
     #[must_use]
     pub fn in_flight_bytes(&self) -> u64 {
         self.in_flight_bytes
     }
 
-    /// Returns the bytes of proposals behind `last`, the log's last entry: they have no place in the log yet.
+    /// Returns the number of proposed bytes that are not yet in the log, given the log's last index.
     #[must_use]
     pub fn unappended_bytes(&self, last: Option<RaftIndex>) -> u64 {
         let from = last.map_or(RaftIndex(0), RaftIndex::next);
         self.in_flight.range(from..).map(|(_, bytes)| bytes).sum()
     }
 
-    /// Whether a proposal failed: nothing may be decided until [`Leader::rebuild`].
+    /// Returns whether a proposal has failed. If so, no decision can be made until [`Leader::rebuild`] is called.
     #[must_use]
     pub fn is_poisoned(&self) -> bool {
         self.poisoned
     }
 
-    /// Whether the entry proposed at `index` has not ended yet.
+    /// Returns whether the proposal at `index` is still in flight.
     #[must_use]
     pub fn is_in_flight(&self, index: RaftIndex) -> bool {
         self.in_flight.contains_key(&index)
     }
 
-    /// Whether no proposal is outstanding.
+    /// Returns `true` if no proposal is in flight.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.in_flight.is_empty()
     }
 
-    /// Returns whether decisions may be taken. In another term or after a failed proposal, the overlay is rebuilt
-    /// first, once everything that was appended is applied.
+    /// Returns whether the leader can make decisions. After a term change or a failed proposal, this returns `false` until all appended entries are applied, and then rebuilds the overlay.
     pub fn is_ready(&mut self, progress: &ReplicaProgress) -> bool {
         let Some(term) = progress.term else { return false };
         if self.term == term && !self.poisoned {
@@ -211,18 +202,19 @@ impl Leader {
         all_applied
     }
 
-    /// Decides on a batch that has passed every check which needs no state.
+    /// Decides what to do with a batch that has passed all stateless checks.
     #[must_use]
     pub fn decide(&self, committed: &PartitionMachine, header: &BatchHeader) -> Decision {
         self.decide_as(committed, header, Admission::Unverified)
     }
 
-    /// As [`Leader::decide`], for a batch that may belong to a transaction.
+    /// Like [`Leader::decide`], but for a batch that may belong to a transaction.
     #[must_use]
     pub fn decide_as(&self, committed: &PartitionMachine, header: &BatchHeader, admission: Admission) -> Decision {
         if self.poisoned {
             return Decision::NotNow;
         }
+
         let producer = ProducerId(header.producer_id);
         let (depends_on, known) = self.transactional(committed, producer);
         if let Some(Err(why)) = known.map(|known| known.check(header, admission)) {
@@ -236,6 +228,7 @@ impl Leader {
             }
             Admission::Verified { .. } | Admission::Unverified => {}
         }
+
         match committed.producers().decide(&self.overlay, header) {
             Verdict::Append => Decision::Propose(self.next),
             Verdict::Duplicate { base_offset, depends_on } => self.answer(depends_on, Answer::Duplicate(base_offset)),
@@ -243,7 +236,7 @@ impl Leader {
         }
     }
 
-    /// A transactional producer's state after all proposals, and the last of them if that is not applied yet.
+    /// Returns a transactional producer's last in-flight proposal, if any, and the producer's state including all in-flight proposals.
     fn transactional(
         &self,
         committed: &PartitionMachine,
@@ -255,7 +248,7 @@ impl Leader {
         }
     }
 
-    /// Notes what the batch that is proposed next does to its transaction, if it has one.
+    /// Records how the batch about to be proposed changes its producer's transaction state. Does nothing for a non-transactional batch.
     pub fn proposes_in_transaction(
         &mut self,
         committed: &PartitionMachine,
@@ -273,13 +266,13 @@ impl Leader {
 
     fn answer(&self, depends_on: Option<LogId>, answer: Answer) -> Decision {
         match depends_on {
-            // The entry may be applied already. Its callback is about to run then, and releases the answer.
+            // The entry may already be applied. In that case its callback is about to run and will release the response.
             Some(id) if self.in_flight.contains_key(&id.index) => Decision::After(id.index, answer),
             _ => Decision::Now(answer),
         }
     }
 
-    /// Records that a batch was proposed at the place that [`Leader::decide`] named.
+    /// Records that a batch was proposed at the position returned by [`Leader::decide`].
     pub fn proposed_batch(&mut self, header: &BatchHeader, bytes: u64) -> Place {
         let place = self.proposed_command(bytes);
         self.overlay.note(LogId { term: self.term, index: place.index }, place.base_offset, header);
@@ -296,7 +289,7 @@ impl Leader {
         place
     }
 
-    /// Notes that the entry proposed at `index` was applied.
+    /// Records that the entry proposed at `index` was applied.
     pub fn applied(&mut self, index: RaftIndex) {
         self.forget(index);
         self.overlay.applied(index);
@@ -307,23 +300,23 @@ impl Leader {
         }
     }
 
-    /// Notes that the entry proposed at `index` was not appended, or may not have been: no prediction holds any more.
+    /// Records that the entry proposed at `index` was not appended, or may not have been. This invalidates all predictions.
     pub fn failed(&mut self, index: RaftIndex) {
         self.forget(index);
         self.poisoned = true;
     }
 
-    /// Notes that the entry proposed at `index` has ended.
+    /// Removes the proposal at `index` from the in-flight set.
     pub(super) fn forget(&mut self, index: RaftIndex) {
         if let Some(bytes) = self.in_flight.remove(&index) {
             self.in_flight_bytes -= bytes;
         }
     }
 
-    /// Starts again on committed state alone. Everything that was appended must be applied.
+    /// Discards the overlay and restarts from the committed state. All appended entries must be applied.
     ///
     /// # Panics
-    /// If a proposal is outstanding.
+    /// Panics if a proposal is in flight.
     pub fn rebuild(&mut self, term: Term, next: Place) {
         assert!(self.in_flight.is_empty(), "overlay-predicts: rebuilt with proposals outstanding");
         let sent_back = std::mem::take(&mut self.sent_back);
@@ -331,7 +324,7 @@ impl Leader {
     }
 }
 
-/// Returns whether a sequence comes before another one of the same epoch. After the highest one they go on with 0.
+/// Returns whether `sequence` precedes `other` within one epoch. Sequence numbers wrap around to 0 after `i32::MAX`.
 const fn is_before(sequence: i32, other: i32) -> bool {
     let ahead = other.wrapping_sub(sequence) & i32::MAX;
     ahead > 0 && ahead < 1 << 30

@@ -24,7 +24,7 @@ fn propose(leader: &mut Leader, machine: &PartitionMachine, base_sequence: i32) 
     Place { index: RaftIndex(leader.next.index.0 - 1), base_offset: Offset(leader.next.base_offset.0 - 2) }
 }
 
-/// Applies a batch that got its predicted place, as the group does.
+/// Applies a batch at its predicted position, as the Raft group would.
 fn apply(machine: &mut PartitionMachine, place: Place, base_sequence: i32) {
     let stamped = BatchHeader { base_offset: place.base_offset.0, ..header(base_sequence) };
     let id = LogId { term: TERM, index: place.index };
@@ -41,7 +41,7 @@ fn a_retry_of_an_undecided_batch_waits_for_that_very_entry() {
     assert_eq!(retried, Decision::After(second.index, Answer::Duplicate(Offset(12))));
     apply(&mut machine, first, 0);
     leader.applied(first.index);
-    assert_eq!(leader.decide(&machine, &header(2)), retried, "the entry it rests on is still undecided");
+    assert_eq!(leader.decide(&machine, &header(2)), retried, "the original batch is still in flight");
     apply(&mut machine, second, 2);
     leader.applied(second.index);
     assert_eq!(leader.decide(&machine, &header(2)), Decision::Now(Answer::Duplicate(Offset(12))));
@@ -65,7 +65,7 @@ fn a_failed_proposal_stops_deciding_until_the_overlay_is_rebuilt_whichever_it_is
         let places: Vec<Place> = (0..4).map(|n| propose(&mut leader, &machine, n * 2)).collect();
         let mut applied = START;
         for (n, place) in (0u64..).zip(&places) {
-            // Proposals behind one that was not appended are not appended either.
+            // Once one proposal fails, all later proposals fail too.
             if n < failing {
                 apply(&mut machine, *place, i32::try_from(n * 2).unwrap());
                 leader.applied(place.index);
@@ -77,7 +77,7 @@ fn a_failed_proposal_stops_deciding_until_the_overlay_is_rebuilt_whichever_it_is
         assert!(leader.is_poisoned());
         leader.rebuild(TERM.next(), applied);
         let again = propose(&mut leader, &machine, i32::try_from(failing * 2).unwrap());
-        assert_eq!(again, applied, "the batch that failed goes where the log really ends");
+        assert_eq!(again, applied, "the retried batch should land at the actual end of the log");
     }
 }
 
@@ -99,20 +99,20 @@ fn what_follows_a_batch_that_was_sent_back_waits_for_it() {
     };
     assert!(
         !leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 5)),
-        "a producer that is not known may begin anywhere"
+        "an unknown producer may start at any sequence number"
     );
     leader.send_back(&batch(0, 3));
     leader.send_back(&batch(0, 0));
     leader.send_back(&batch(0, 6));
-    assert!(leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 3)), "the first was 0");
+    assert!(leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 3)), "sequence 0 is still missing");
     leader.rebuild(Term(2), Place { index: RaftIndex(4), base_offset: Offset(0) });
-    assert!(leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 6)), "in another term too");
-    assert!(!leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 0)), "here it is");
+    assert!(leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 6)), "the wait should survive a term change");
+    assert!(!leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 0)), "the missing batch should be accepted");
     assert!(!leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 3)));
     leader.send_back(&batch(0, i32::MAX));
-    assert!(leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 2)), "sequences go round");
-    assert!(!leader.comes_too_soon(&PartitionMachine::default(), &batch(1, 0)), "a new epoch begins anew");
-    assert!(!leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 2)), "and the old one is over");
+    assert!(leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 2)), "sequence numbers wrap around");
+    assert!(!leader.comes_too_soon(&PartitionMachine::default(), &batch(1, 0)), "a new epoch should not wait");
+    assert!(!leader.comes_too_soon(&PartitionMachine::default(), &batch(0, 2)), "a new epoch should clear the wait");
     assert!(leader.begins_in_the_middle(&PartitionMachine::default(), &batch(0, 2)));
     assert!(!leader.begins_in_the_middle(&PartitionMachine::default(), &batch(0, 0)));
 }
@@ -123,19 +123,19 @@ fn a_known_producer_is_not_told_of_a_gap_that_its_leader_has_made() {
     let first = propose(&mut leader, &machine, 0);
     apply(&mut machine, first, 0);
     leader.applied(first.index);
-    // The second batch was refused, and the third arrives before the second comes again.
+    // The second batch was rejected, and the third arrives before the second is retried.
     leader.send_back(&header(2));
     assert!(leader.comes_too_soon(&machine, &header(4)));
     leader.send_back(&header(4));
-    assert!(!leader.comes_too_soon(&machine, &header(0)), "what is stored is answered as a duplicate");
-    assert!(leader.comes_too_soon(&machine, &header(4)), "and changes nothing");
+    assert!(!leader.comes_too_soon(&machine, &header(0)), "a duplicate of a stored batch should not wait");
+    assert!(leader.comes_too_soon(&machine, &header(4)), "a duplicate should not clear the wait");
     assert!(!leader.comes_too_soon(&machine, &header(2)));
     let second = propose(&mut leader, &machine, 2);
     assert!(!leader.comes_too_soon(&machine, &header(4)));
     apply(&mut machine, second, 2);
     leader.applied(second.index);
     propose(&mut leader, &machine, 4);
-    // A gap that the producer itself has made is refused.
+    // A sequence gap caused by the producer itself is rejected.
     assert!(!leader.comes_too_soon(&machine, &header(8)));
     assert!(matches!(leader.decide(&machine, &header(8)), Decision::After(_, Answer::Refused(_))));
 }
@@ -147,7 +147,7 @@ fn the_leader_does_not_wait_for_a_batch_that_its_producer_has_sent_elsewhere_sin
     apply(&mut machine, first, 0);
     leader.applied(first.index);
     leader.send_back(&header(2));
-    // Another leader has taken it, and the next one.
+    // Another leader has since accepted the rejected batch and the one after it.
     for (at, sequence) in (0u64..).zip([2, 4]) {
         let index = RaftIndex(first.index.0 + 1 + at);
         apply(&mut machine, Place { index, base_offset: Offset(12 + 2 * i64::try_from(at).unwrap()) }, sequence);

@@ -12,7 +12,7 @@ use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
 const PRODUCER: ProducerId = ProducerId(7);
 const ENDED: Answer = Answer::Refused(Refusal::TransactionEnded { producer: PRODUCER });
 
-/// A partition whose entries hold one record each, so that an index is an offset.
+/// A test partition with one record per entry, so that indexes equal offsets.
 struct Partition {
     leader: Leader,
     machine: PartitionMachine,
@@ -26,7 +26,7 @@ impl Partition {
         Self { leader, machine: PartitionMachine::default(), proposed: Vec::new(), epoch: 0 }
     }
 
-    /// Returns the decision, unless the batch was proposed.
+    /// Offers a batch to the leader. Returns `None` if the batch was proposed, and the decision otherwise.
     fn offer(&mut self, batch: Bytes, admission: Admission) -> Option<Decision> {
         let header = BatchHeader::parse(&batch).unwrap();
         let decision = self.leader.decide_as(&self.machine, &header, admission);
@@ -78,8 +78,8 @@ impl Partition {
 fn what_comes_behind_a_proposed_marker_is_refused_once_that_is_committed() {
     let mut partition = Partition::new();
     assert_eq!((partition.records(0, None), partition.abort(1)), (None, None));
-    assert_eq!(partition.records(1, None), Some(Decision::After(RaftIndex(1), ENDED)), "verified before the marker");
-    assert_eq!(partition.abort(1), Some(Decision::After(RaftIndex(1), ENDED)), "the first may still be lost");
+    assert_eq!(partition.records(1, None), Some(Decision::After(RaftIndex(1), ENDED)), "the batch was verified before the marker");
+    assert_eq!(partition.abort(1), Some(Decision::After(RaftIndex(1), ENDED)), "the first marker may still fail to commit");
     partition.commit();
     assert_eq!(partition.records(1, None), Some(Decision::Now(ENDED)));
 }

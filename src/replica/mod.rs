@@ -1,8 +1,6 @@
-//! One partition on this broker: submit, read, watermarks.
+//! A partition's replica on this broker: appends, reads and watermarks.
 //!
-//! A [`Replica`] owns its group, the bounded queue into its leader task, and the watermarks that readers see.
-//! Invariants: `hw-regress`, `log-start-regress` (asserted where they are published), `read-past-hw` (a read is cut at
-//! the published high watermark), `reply-names-its-entry` (see [`leader`]).
+//! A [`Replica`] owns its Raft group, the bounded queue that feeds its leader task, and the watermarks that readers see. Invariants: `hw-regress` and `log-start-regress` (asserted when the watermarks are published), `read-past-hw` (reads stop at the published high watermark), and `reply-names-its-entry` (see [`leader`]).
 
 mod append;
 mod compaction_status;

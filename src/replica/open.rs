@@ -1,4 +1,4 @@
-//! Starts a replica: its group and its leader task.
+//! Starts a replica's Raft group and leader task.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use crate::net::BoxFuture;
 use crate::raft::{Group, GroupConfig, StartError};
 use crate::sync::{Mutex, order};
 
-/// Batches and commands that may wait for a partition's leader task. Their bytes are bounded by the server.
+/// The number of batches and commands that can be queued for a partition's leader task. The server bounds their total size.
 pub(super) const SUBMIT_QUEUE: usize = 512;
 
 impl Replica {
-    /// Starts the partition's group and its leader task. A replica that is the only voter leads on return.
+    /// Starts the partition's Raft group and leader task. If this replica is the only voter, it is the leader on return.
     ///
     /// # Errors
-    /// As [`Group::lead`].
+    /// Fails if the stored state cannot be used or the Raft core stops.
     pub async fn open(
         group: GroupConfig,
         machine: Arc<Mutex<PartitionMachine, order::Partition>>,
@@ -34,6 +34,7 @@ impl Replica {
         let (flusher, flaws) = (Arc::clone(&group.flusher), group.node.flaws());
         let coordinates = machine.lock().values().is_some();
         let group = Group::open(group).await?;
+
         let leader = Arc::new(Mutex::new(Leader::new(Term(0), Place { index: RaftIndex(0), base_offset: Offset(0) })));
         let (requests, queue) = mpsc::channel(SUBMIT_QUEUE);
         let id = group.id();
@@ -53,10 +54,11 @@ impl Replica {
             flaws,
             coordinates,
         });
+
         spawn(Box::pin(submit::run(Arc::downgrade(&replica), Arc::clone(&replica.leader), flaws, queue)));
         let node = &replica.published.node;
         node.open(id, replica.group.member(), replica.group.voters(), replica.group.order());
-        // The first entry of a term may be applied already.
+        // The first entry of a term may have been applied before the replica was registered with the node.
         if let Some(term) = replica.published.blank() {
             node.began_term(id, term);
         }

@@ -1,7 +1,6 @@
-//! What the leader task shares with the callbacks of its proposals, which run on other threads.
+//! State shared between the leader task and the proposal callbacks, which run on other threads.
 //!
-//! A step checks, decides and notes under one hold of the leader's lock. If a proposal could fail in between, a batch
-//! would be taken although the one before it was refused.
+//! Each batch is checked, decided and recorded under a single acquisition of the leader lock. Otherwise a proposal could fail in between, and a batch would be accepted even though its predecessor was rejected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use crate::machine::transaction_state::Admission;
 use crate::protocol::batch::BatchHeader;
 use crate::sync::{Mutex, order};
 
-/// Replies that wait for an entry, by its index.
+/// Replies that are waiting for an entry to be applied, keyed by the entry's index.
 type Parked = BTreeMap<RaftIndex, Vec<Box<dyn FnOnce(bool) + Send>>>;
 
 #[derive(Clone)]
@@ -24,23 +23,23 @@ pub(super) struct Shared {
     flaws: Flaws,
 }
 
-/// What to do with a batch.
+/// The action to take for a batch.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Propose it in that term. It is noted at this place.
+    /// Propose the batch in this term. It is already recorded as in flight at this position.
     Propose(Term, Place),
-    /// Answer now.
+    /// Respond immediately.
     Answer(Answer),
-    /// Answer when the entry at this index has ended.
+    /// Respond once the proposal at this index is applied or has failed.
     After(RaftIndex, Answer),
 }
 
-/// Why no step was taken.
+/// A missing precondition for proposing a batch or command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Lacks {
-    /// This replica does not lead, or cannot decide now. The producer tries again.
+    /// This replica is not the leader or cannot make a decision right now. The producer retries.
     Leadership,
-    /// So many bytes have to be reserved first.
+    /// This many bytes of disk space must be reserved first.
     Room(u64),
 }
 
@@ -49,8 +48,7 @@ impl Shared {
         Self { leader, parked: Arc::default(), flaws }
     }
 
-    /// Takes a step with a batch. `progress` is called under the lock. Only a batch that is to be
-    /// proposed needs room: a duplicate is answered on a full disk, too.
+    /// Decides what to do with a batch, and records it as in flight if it is to be proposed. `progress` is called under the leader lock. Only a proposed batch needs disk space, so a duplicate gets its response even on a full disk.
     pub(super) fn take_batch(
         &self,
         header: &BatchHeader,
@@ -65,12 +63,14 @@ impl Shared {
         if !leader.is_ready(&progress()) {
             return Err(Lacks::Leadership);
         }
+
         let machine = machine.lock();
         if !header.is_control()
             && (leader.comes_too_soon(&machine, header) || (is_new && leader.begins_in_the_middle(&machine, header)))
         {
             return Err(Lacks::Leadership);
         }
+
         match leader.decide_as(&machine, header, admission) {
             Decision::NotNow => Err(Lacks::Leadership),
             Decision::Now(answer) => Ok(Step::Answer(answer)),
@@ -83,7 +83,7 @@ impl Shared {
         }
     }
 
-    /// Like [`Self::take_batch`], with a command. It finds room when batches do not, since it may free some.
+    /// Like [`Self::take_batch`], but for a command. A command can get space when batches cannot, because it may free space.
     pub(super) fn take_command(
         &self,
         bytes: u64,
@@ -101,7 +101,7 @@ impl Shared {
         Ok((leader.term(), leader.proposed_command(bytes)))
     }
 
-    /// Notes that the proposal at `index` has ended, and releases the replies that wait for it.
+    /// Records that the proposal at `index` was applied or has failed, and releases the replies that are waiting for it.
     pub(super) fn ended(&self, index: RaftIndex, applied: bool, batch: Option<&BatchHeader>) {
         {
             let mut leader = self.leader.lock();
@@ -116,17 +116,17 @@ impl Shared {
                 leader.failed(index);
             }
         }
+
         let parked = self.parked.lock().remove(&index);
         for release in parked.into_iter().flatten() {
             release(applied);
         }
     }
 
-    /// Holds a reply back until the entry at `index` has ended, if it has not yet.
+    /// Delays a reply until the proposal at `index` is applied or has failed. Releases the reply immediately if that has already happened.
     pub(super) fn park(&self, index: RaftIndex, release: impl FnOnce(bool) + Send + 'static) {
         let mut parked = self.parked.lock();
-        // `ended` first forgets the proposal and then takes the parked replies. If the proposal is still in flight
-        // here, `ended` will find this reply. If not, the entry was applied or has poisoned the overlay.
+        // `ended` removes the proposal before it takes the parked replies. If the proposal is still in flight here, `ended` will find this reply. Otherwise the entry was either applied or has poisoned the overlay.
         let (in_flight, poisoned) = {
             let leader = self.leader.lock();
             (leader.is_in_flight(index), leader.is_poisoned())

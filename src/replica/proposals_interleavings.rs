@@ -1,5 +1,4 @@
-//! The leader task and the callbacks of its proposals, under a scheduler that explores interleavings. A producer's
-//! batches are appended in order and without a gap, whichever proposal Raft refuses.
+//! Tests the leader task and the proposal callbacks under thread interleavings. A producer's batches must be appended in order and without gaps, no matter which proposal Raft rejects.
 
 #![allow(clippy::unwrap_used)]
 
@@ -22,7 +21,7 @@ fn header(base_sequence: i32) -> BatchHeader {
     BatchHeader::parse(&builder.build()).unwrap()
 }
 
-/// Stands in for Raft's core. It refuses the first proposal, as without a lease, and appends and applies the others.
+/// A fake Raft core. It rejects the first proposal, as a leader without a lease would, and appends and applies the rest.
 struct Core {
     log: Mutex<ReplicaProgress, order::Log>,
     machine: Mutex<PartitionMachine, order::Partition>,
@@ -47,7 +46,7 @@ impl Core {
             if at == place {
                 assert_eq!(
                     header.base_sequence, stored,
-                    "nonmonotonic-send: what comes before was refused, and will be sent again"
+                    "nonmonotonic-send: a batch was stored before the retry of its rejected predecessor"
                 );
                 stored += 1;
                 let stamped = BatchHeader { base_offset: place.base_offset.0, ..header };
@@ -63,7 +62,7 @@ impl Core {
             }
             shared.ended(place.index, at == place, Some(&header));
         }
-        assert_eq!(stored, BATCHES, "every batch is stored in the end");
+        assert_eq!(stored, BATCHES, "every batch should eventually be stored");
     }
 }
 
@@ -79,7 +78,7 @@ fn interleaved_refusals_leave_no_gap_in_what_a_producer_sent() {
             let (core, shared) = (Arc::clone(&core), shared.clone());
             thread::spawn(move || core.run(&proposals, &shared))
         };
-        // The producer sends all that it has, in order, and sends again what is not stored.
+        // The producer sends all of its batches in order, and retries until they are all stored.
         while core.log.lock().next_offset < Offset(i64::from(BATCHES)) {
             for header in (0..BATCHES).map(header) {
                 let mut has_room = false;

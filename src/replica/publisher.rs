@@ -1,4 +1,4 @@
-//! Publishes what a partition's group has applied: to readers, to housekeeping and to the failure detector.
+//! Publishes a partition's applied state to readers, housekeeping and the failure detector.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,32 +11,32 @@ use crate::ids::{PartitionId, ReplicaId, Term};
 use crate::raft::{AppliedState, Node, Observer};
 use crate::sync::Mutex;
 
-/// Publishes what the group applied.
+/// Publishes the applied state of a partition's Raft group.
 #[derive(Debug)]
 pub struct Publisher {
     pub(super) marks: Published,
     pub(super) id: PartitionId,
-    /// Says in which term this replica serves.
+    /// The broker's node, which determines the term in which this replica serves.
     pub(super) node: Arc<Node>,
     blank: Mutex<Option<Term>>,
-    /// Set by every application and by new configs, taken by housekeeping, which leaves idle partitions alone.
+    /// Set when entries are applied or the config changes. Housekeeping clears the flag and uses it to skip idle partitions.
     pub(super) touched: AtomicBool,
-    /// Set when log start has moved, taken when what lies below it is purged.
+    /// Set when the log start offset advances, and cleared when the log below it is purged.
     pub(super) purgeable: AtomicBool,
     pub(super) housekeeping: Arc<Notify>,
 }
 
 impl Publisher {
-    /// Creates a publisher that notifies `housekeeping` when log start has moved.
+    /// Creates a publisher that notifies `housekeeping` when the log start offset advances.
     #[must_use]
     pub fn new(id: PartitionId, housekeeping: Arc<Notify>, node: Arc<Node>) -> Arc<Self> {
-        // Log start may have moved just before the last run ended.
+        // Start with both flags set, because the log start offset may have advanced just before the broker last stopped.
         let (touched, purgeable) = (AtomicBool::new(true), AtomicBool::new(true));
         let (marks, blank) = (Published::default(), Mutex::default());
         Arc::new(Self { marks, id, node, blank, touched, purgeable, housekeeping })
     }
 
-    /// Returns the term whose first entry was applied last.
+    /// Returns the latest term whose first entry has been applied.
     pub(super) fn blank(&self) -> Option<Term> {
         *self.blank.lock()
     }
@@ -57,10 +57,12 @@ impl Observer for Publisher {
             marks.transactions = state.transactions;
             marks.applied = Some(state.last);
         });
+
         let before = std::mem::replace(&mut *self.blank.lock(), state.blank_term);
         if let Some(term) = state.blank_term.filter(|_| before != state.blank_term) {
             self.node.began_term(self.id, term);
         }
+
         self.touched.store(true, Ordering::Relaxed);
         if moved {
             self.purgeable.store(true, Ordering::Relaxed);

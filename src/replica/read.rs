@@ -1,5 +1,4 @@
-//! Reads committed batches: from memory if they are there, else from the device, off the runtime. Waits a while for
-//! another replica to mend what is damaged.
+//! Reads committed batches from the page cache, or from disk on a separate thread. A read that hits corruption waits briefly for a repair from another replica.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,29 +13,30 @@ use crate::log::disk::Lane;
 use crate::log::{Aborted, Fetched, Log, ReadError, Reading};
 use crate::raft::blocking::{DiskStopped, on_disk};
 
-/// How often a read loads a range into the page cache. If the pages are evicted each time, it copies the range.
+/// How many times a read tries to load a range into the page cache. If the pages are evicted every time, the read copies the range instead.
 const WARM_ATTEMPTS: usize = 4;
-/// The most that one read copies.
+/// The maximum number of bytes that a read copies when it cannot use the page cache.
 const COPY_BYTES_MAX: usize = 1 << 20;
-/// How long a request waits until damage is mended, and how often it looks.
+/// How long a request waits for corruption to be repaired.
 const MEND_PATIENCE: Duration = Duration::from_secs(1);
+/// How often a waiting request checks whether the repair has finished.
 const MEND_LOOK: Duration = Duration::from_millis(10);
 
-/// How much a read may return.
+/// The limits on a single read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimit {
-    /// Bytes of whole batches.
+    /// The maximum number of bytes to return, in whole batches.
     pub bytes: usize,
-    /// Whether the first batch is returned even if it is larger.
+    /// Whether to return the first batch even if it exceeds `bytes`.
     pub whole_first: bool,
-    /// Whether the caller looks at the bytes, and so gets copies and no views of the files.
+    /// Whether to return copies instead of views of the mapped files. Required if the caller accesses the bytes.
     pub is_copied: bool,
 }
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFailure {
-    /// The log has no such offset, or cannot read it.
+    /// The offset is not in the log, or the log cannot be read.
     #[error(transparent)]
     Log(#[from] ReadError),
     /// The broker is stopping.
@@ -44,7 +44,7 @@ pub enum ReadFailure {
     Stopped(#[from] DiskStopped),
 }
 
-/// How long a request waits for damage to be mended: from the first damage on, over all partitions that it reads.
+/// The deadline for waiting on repairs, shared by all partitions in a request. The timer starts when the request first hits corruption.
 #[derive(Debug, Default)]
 pub struct MendPatience(Option<Instant>);
 
@@ -55,10 +55,10 @@ impl MendPatience {
 }
 
 impl Replica {
-    /// Reads whole batches from the one that holds `offset` on, as far as `marks` shows them (`read-past-hw`).
+    /// Reads whole batches, starting with the one that contains `offset` and stopping at the high watermark in `marks` (`read-past-hw`).
     ///
     /// # Errors
-    /// If the log has no such offset, or cannot read it.
+    /// Fails if the offset is not in the log or the log cannot be read.
     pub async fn read(
         &self,
         marks: Watermarks,
@@ -69,7 +69,7 @@ impl Replica {
         loop {
             let swaps = self.log().cleaned().swaps;
             match self.read_once(marks, offset, limit, patience).await {
-                // A file may have gone meanwhile.
+                // Compaction swapped segments during the read and may have removed a file, so retry.
                 Err(_) if self.log().cleaned().swaps != swaps => {}
                 read => return read,
             }
@@ -87,12 +87,13 @@ impl Replica {
         if offset >= end || (limit.bytes == 0 && !limit.whole_first) {
             return Ok(Fetched::default());
         }
+
         let log = self.log();
         let mut attempts = 0;
         let fetched = loop {
             match log.read_as(offset, limit.bytes, end, limit.is_copied) {
                 Err(ReadError::Corrupt(_)) if patience.lasts() && log.mends_damage() => {
-                    // This read reports the damage, so that it is mended.
+                    // This read is only done to report the corruption, which triggers the repair.
                     drop(copy(log, offset, 1, end).await?);
                     tokio::time::sleep(MEND_LOOK).await;
                     attempts = 0;
@@ -101,7 +102,7 @@ impl Replica {
                 Ok(Reading::Fetched(fetched)) => break fetched,
                 Ok(Reading::NeedsDevice(cold)) if attempts < WARM_ATTEMPTS => {
                     let warming = Arc::clone(log);
-                    // `warm` itself reports damage, so that it is mended.
+                    // `warm` reports any corruption itself, which triggers the repair.
                     drop(on_disk(&log.disk(), Lane::Read, move || warming.warm(cold)).await??);
                 }
                 Ok(Reading::NeedsDevice(_)) => {
@@ -111,15 +112,15 @@ impl Replica {
             }
             attempts += 1;
         };
+
         let fits = limit.whole_first || fetched.bytes <= limit.bytes;
         Ok(if fits { fetched } else { Fetched::default() })
     }
 
-    /// As [`Replica::read`], but only below the last stable offset. Also returns the aborted transactions that the reader
-    /// has to pass over.
+    /// Like [`Replica::read`], but stops at the last stable offset. Also returns the aborted transactions that the consumer must skip.
     ///
     /// # Errors
-    /// As there.
+    /// Fails if the offset is not in the log or the log cannot be read.
     pub async fn read_committed(
         &self,
         marks: Watermarks,
@@ -131,10 +132,10 @@ impl Replica {
         loop {
             let cleaned = self.log().cleaned();
             let fetched = self.read(stable, offset, limit, patience).await?;
-            // Told of an abort whose marker is gone, a reader would pass over what its producer has committed later.
+            // Omit aborted transactions in the compacted range. Their markers may be gone, and without the marker a consumer would also skip the producer's later committed records.
             let from = if self.flaws.has(Flaw::AbortsToldOfCleaned) { offset } else { offset.max(cleaned.end) };
             let aborted = self.aborted(marks, from..fetched.next_offset, patience).await;
-            // After a swap, the log may not know of aborted records that were read before it.
+            // If compaction swapped segments in the meantime, the log may no longer list the aborted transactions in the fetched range, so retry.
             if self.log().cleaned().swaps == cleaned.swaps {
                 return Ok((fetched, aborted?));
             }

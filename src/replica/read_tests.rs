@@ -7,7 +7,7 @@ use crate::replica::full_disk_tests::{BATCH_BYTES, Life, config, open};
 
 const ALL: ReadLimit = ReadLimit { bytes: 1 << 20, whole_first: true, is_copied: false };
 
-/// A partition with five batches of one record, and its only file, whose pages are not in memory.
+/// Creates a partition with five single-record batches and evicts its only segment from the page cache. Also returns the disk and the segment's path.
 async fn cold() -> (Life, MemDisk, String) {
     let disk = MemDisk::inline();
     let life = open(disk.clone(), config(&[]), PartitionMachine::default()).await;
@@ -26,7 +26,7 @@ async fn a_read_fetches_from_the_device_what_its_watermarks_and_limit_allow() {
     let (life, ..) = cold().await;
     let marks = life.replica.watermarks();
     let at_once = life.replica.log().read(Offset(2), 1, marks.high_watermark).unwrap();
-    assert!(matches!(at_once, Reading::NeedsDevice(_)), "nothing is in memory");
+    assert!(matches!(at_once, Reading::NeedsDevice(_)), "the segment should not be cached");
     let read = async |marks, limit| {
         let fetched = life.replica.read(marks, Offset(2), limit, &mut MendPatience::default()).await.unwrap();
         (fetched.next_offset.0, fetched.bytes)
@@ -63,7 +63,7 @@ async fn a_request_waits_once_for_all_the_damage_that_it_meets() {
         let began = Instant::now();
         let read = life.replica.read(life.replica.watermarks(), Offset(offset), ALL, &mut patience).await;
         match read {
-            Ok(fetched) => assert_eq!((offset, fetched.next_offset), (0, Offset(2)), "up to the damage"),
+            Ok(fetched) => assert_eq!((offset, fetched.next_offset), (0, Offset(2)), "the read should stop at the corrupt batch"),
             Err(ReadFailure::Log(ReadError::Corrupt(damage))) => assert_eq!(damage.offsets.start, Offset(offset)),
             Err(other) => panic!("{other}"),
         }

@@ -1,4 +1,4 @@
-//! The partitions that this broker holds.
+//! The set of partitions hosted on this broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use crate::ids::PartitionId;
 use crate::machine::controller::Scope;
 use crate::sync::RwLock;
 
-/// A partition that this broker holds.
+/// A partition hosted on this broker.
 #[derive(Clone)]
 pub enum HostedPartition {
-    /// Its replica is open.
+    /// The partition's replica is open.
     Online(Arc<Replica>),
-    /// It could not be opened, or its replica has ended. The reason is for the log and the admin port.
+    /// The replica failed to open or has stopped. The reason is shown in the log and on the admin port.
     Offline(Arc<str>),
 }
 
@@ -36,7 +36,7 @@ struct Set {
 }
 
 impl Set {
-    /// Sets how a partition is held, or removes it. Returns how it was held before.
+    /// Inserts, replaces or removes a partition. Returns the previous value.
     fn put(&mut self, id: PartitionId, held: Option<HostedPartition>) -> Option<HostedPartition> {
         self.offline += usize::from(held.as_ref().is_some_and(HostedPartition::is_offline));
         let before = match held {
@@ -58,19 +58,19 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns how a partition is held, if it is.
+    /// Returns the partition if it is hosted on this broker, whether online or offline.
     #[must_use]
     pub fn held(&self, id: PartitionId) -> Option<HostedPartition> {
         self.read().held.get(&id).cloned()
     }
 
-    /// Returns every partition that is held, in order of id.
+    /// Returns all hosted partitions, ordered by id.
     #[must_use]
     pub fn all(&self) -> Vec<(PartitionId, HostedPartition)> {
         self.read().held.iter().map(|(id, held)| (*id, held.clone())).collect()
     }
 
-    /// Returns the partitions of a scope, in order of id.
+    /// Returns the ids of the hosted partitions in `scope`, in order.
     #[must_use]
     pub fn ids_in(&self, scope: &Scope) -> Vec<PartitionId> {
         scope.of(&self.read().held).map(|(id, _)| id).collect()
@@ -83,13 +83,13 @@ impl ReplicaSet {
         (set.held.len() - set.offline, set.offline)
     }
 
-    /// Returns the open replicas, in order of id.
+    /// Returns the open replicas, ordered by id.
     #[must_use]
     pub fn open(&self) -> Vec<Arc<Replica>> {
         self.open_where(|_| true)
     }
 
-    /// Returns those of them that are `wanted`, which is asked under the set's lock: it looks at a flag, and no more.
+    /// Returns the open replicas that match `wanted`. The predicate runs under the set's lock, so it should do no more than read a flag.
     #[must_use]
     pub fn open_where(&self, mut wanted: impl FnMut(&Replica) -> bool) -> Vec<Arc<Replica>> {
         let set = self.read();
@@ -106,7 +106,7 @@ impl ReplicaSet {
         let _before = self.set.write().put(id, Some(held));
     }
 
-    /// Takes a partition offline if this replica is still its open one. Returns whether it was.
+    /// Marks a partition as offline if `replica` is still its open replica. Returns whether the partition was marked.
     pub fn take_offline(&self, replica: &Arc<Replica>, reason: &Arc<str>) -> bool {
         let mut set = self.set.write();
         let known = set.held.get(&replica.id());

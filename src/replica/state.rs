@@ -29,10 +29,10 @@ use crate::raft::reserve::Purpose;
 use crate::raft::{Flusher, Group};
 use crate::sync::{Mutex, order};
 
-/// For so long after a replica was opened, an unknown producer has to begin with its first batch.
+/// For this long after a replica opens, an unknown producer must start at sequence number 0.
 pub(super) const NEW_FOR: Duration = Duration::from_secs(1);
 
-/// One partition on this broker.
+/// A partition's replica on this broker.
 pub struct Replica {
     pub(super) id: PartitionId,
     pub(super) opened: Instant,
@@ -45,57 +45,57 @@ pub struct Replica {
     pub(super) config: Mutex<Arc<TopicConfig>, order::Config>,
     pub(super) compaction: Mutex<CompactionStatus>,
     pub(super) flaws: Flaws,
-    /// Whether its machine is a coordinator's. Only the log behind the last snapshot is needed then.
+    /// Whether this is a coordinator partition, which only needs the log after its last snapshot.
     pub(super) coordinates: bool,
 }
 
 impl Replica {
-    /// Sets the term in which this replica leads and serves, if it does. Wakes the fetches that wait for the partition.
+    /// Sets the term in which this replica serves as leader, or `None` if it does not serve. Wakes the fetches that are waiting on the partition.
     pub fn serves(&self, term: Option<Term>) {
         self.published.marks.update(|marks| marks.term = term);
     }
 
-    /// Returns whether its machine is a coordinator's.
+    /// Returns whether this is a coordinator partition.
     #[must_use]
     pub fn coordinates(&self) -> bool {
         self.coordinates
     }
 
-    /// Returns the term in which this replica may propose: it was elected, and has applied all earlier commits.
+    /// Returns the current term if this replica may propose, meaning that it is the leader and has applied all entries of earlier terms.
     #[must_use]
     pub fn term_to_propose(&self) -> Option<Term> {
-        // A lease is not needed for this: Raft commits nothing in a term that is over.
+        // Proposing needs no lease, because a deposed leader cannot commit anything.
         self.group.term().filter(|term| self.published.blank() == Some(*term))
     }
 
-    /// The partition.
+    /// Returns the partition id.
     #[must_use]
     pub fn id(&self) -> PartitionId {
         self.id
     }
 
-    /// The partition's log.
+    /// Returns the partition's log.
     #[must_use]
     pub fn log(&self) -> &Arc<Log> {
         self.group.log()
     }
 
-    /// The partition's group.
+    /// Returns the partition's Raft group.
     #[must_use]
     pub fn group(&self) -> &Group {
         &self.group
     }
 
-    /// The state that the partition's committed entries fold into.
+    /// Returns the partition's state machine.
     #[must_use]
     pub fn machine(&self) -> &Arc<Mutex<PartitionMachine, order::Partition>> {
         &self.machine
     }
 
-    /// Returns what readers may see now; without a term once a sync has failed.
+    /// Returns the watermarks that readers currently see. The term is `None` if this replica is not serving or a sync has failed.
     #[must_use]
     pub fn watermarks(&self) -> Watermarks {
-        // The lease is checked first: the marks below then have all that was committed while it held.
+        // Check the lease first, so that the watermarks read afterward include everything committed while the lease was valid.
         let serving = self.published.node.serving(self.id);
         let mut marks = self.published.marks.get();
         if self.flusher.is_dead() || serving != marks.term {
@@ -110,36 +110,35 @@ impl Replica {
         marks
     }
 
-    /// The first offset that readers may still read, whether this replica serves or not.
+    /// Returns the log start offset, whether or not this replica is serving.
     #[must_use]
     pub fn log_start(&self) -> Offset {
         self.published.marks.get().log_start
     }
 
-    /// Returns the term in which this replica serves, if it does.
+    /// Returns the current term if this replica is serving as leader.
     #[must_use]
     pub fn term(&self) -> Option<Term> {
         self.watermarks().term
     }
 
-    /// Subscribes `list` to moves of the watermarks.
+    /// Subscribes `list` to watermark changes, and returns the current watermarks.
     #[must_use]
     pub fn subscribe(&self, list: &Arc<watermarks::ReadyList>, token: usize) -> Watermarks {
         self.published.marks.subscribe(list, token)
     }
 
-    /// Notes that a batch was refused with a retriable error before it came to the leader. Later batches of its
-    /// producer are neither taken nor refused as out of order before it has come again.
+    /// Records that a batch was rejected with a retriable error before it reached the leader task. Until that batch is retried, the producer's later batches are neither accepted nor rejected as out of order.
     pub fn send_back(&self, header: &BatchHeader) {
         self.leader.lock().send_back(header);
     }
 
-    /// Returns whether the replica was opened a moment ago, among others. Batches refused before left no note here.
+    /// Returns whether the replica was opened very recently in a multi-broker cluster. The replica has no record of batches that were rejected before it opened.
     pub(super) fn is_new(&self) -> bool {
         self.opened.elapsed() < NEW_FOR && self.published.node.has_peers()
     }
 
-    /// Hands a batch to the partition. Waits while the queue is full, so that one connection's batches stay in order.
+    /// Submits a batch to the partition. Waits while the queue is full, so that a connection's batches stay in order.
     pub async fn submit(&self, submission: Submission) {
         self.submit_for(submission, Purpose::Records).await;
     }
@@ -152,10 +151,10 @@ impl Replica {
         }
     }
 
-    /// Moves log start to `offset` (DeleteRecords, retention) and waits until the move is committed.
+    /// Advances the log start offset to `offset` and waits until the change is committed. Used by DeleteRecords and retention. An offset at or below the current log start offset succeeds and has no effect.
     ///
     /// # Errors
-    /// As for a batch. Moving to or below the present log start succeeds and changes nothing.
+    /// Fails if this replica is not the leader, the disk is full, or the outcome is unknown.
     pub async fn move_log_start(&self, offset: Offset) -> Result<(), SubmitError> {
         if self.flaws.has(Flaw::LogStartNotReplicated) {
             self.move_log_start_here(offset);
@@ -175,10 +174,10 @@ impl Replica {
         }
     }
 
-    /// Proposes a command for the partition's machine and waits until it is applied.
+    /// Proposes a command for the partition's state machine and waits until it is applied.
     ///
     /// # Errors
-    /// As for a batch.
+    /// Fails if this replica is not the leader, the disk is full, or the outcome is unknown.
     pub async fn command(&self, command: Bytes) -> Result<(), SubmitError> {
         let (done, outcome) = tokio::sync::oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
@@ -188,33 +187,33 @@ impl Replica {
         outcome.await.unwrap_or(Err(SubmitError::NotLeader))
     }
 
-    /// The producers without an open transaction, each with the offset of its last batch or marker.
+    /// Returns the producers that have no open transaction, each with the offset of its last batch or marker.
     #[must_use]
     pub fn last_batches(&self) -> Vec<(ProducerId, Offset)> {
         self.machine.lock().expirable()
     }
 
-    /// What is committed of a transactional producer.
+    /// Returns the committed state of a transactional producer.
     #[must_use]
     pub fn transactional_producer(&self, id: ProducerId) -> Option<TransactionalProducer> {
         self.machine.lock().transactions().producer(id)
     }
 
-    /// Forgets idle producers and waits until that is committed.
+    /// Removes the state of idle producers and waits until the removal is committed.
     ///
     /// # Errors
-    /// As for a batch.
+    /// Fails if this replica is not the leader, the disk is full, or the outcome is unknown.
     pub async fn expire_producers(&self, expired: Vec<Expired>) -> Result<(), SubmitError> {
         self.command(Command::ExpireProducers(expired).encode()).await
     }
 
-    /// The topic's configs.
+    /// Returns the topic config.
     #[must_use]
     pub fn config(&self) -> Arc<TopicConfig> {
         Arc::clone(&self.config.lock())
     }
 
-    /// Takes new configs; they count from the next batch on.
+    /// Updates the topic config. The change takes effect with the next batch.
     pub fn configure(&self, config: Arc<TopicConfig>) {
         let mut present = self.config.lock();
         if *present != config {
@@ -228,50 +227,50 @@ impl Replica {
         }
     }
 
-    /// What [`Replica::take_touched`] would return.
+    /// Like [`Replica::take_touched`], but does not clear the flag.
     #[must_use]
     pub fn is_touched(&self) -> bool {
         self.published.touched.load(Ordering::Relaxed)
     }
 
-    /// Returns whether anything was applied, or configs changed, since the last call.
+    /// Returns whether any entry was applied or the config changed since the last call.
     #[must_use]
     pub fn take_touched(&self) -> bool {
         self.published.touched.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns whether log start has moved since the last call, so that what lies below it can be purged.
+    /// Returns whether the log start offset has advanced since the last call, which means that the log below it can be purged.
     #[must_use]
     pub fn take_purgeable(&self) -> bool {
         self.published.purgeable.swap(false, Ordering::Relaxed)
     }
 
-    /// Whether its topic is compacted, or once was. A coordinator's last values are in its checkpoints instead.
+    /// Returns whether the topic is or was compacted. Always `false` for coordinator partitions, which keep each key's latest value in checkpoints instead.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         !self.coordinates && (self.config().compact || self.cleaning().upto > Offset(0))
     }
 
-    /// The last cleaning that was decided.
+    /// Returns the most recently committed compaction pass.
     #[must_use]
     pub fn cleaning(&self) -> Cleaning {
         self.machine.lock().compaction().cleaning()
     }
 
-    /// Has housekeeping purge the log in its next round.
+    /// Schedules a purge of the log in the next housekeeping round.
     pub(crate) fn purge_soon(&self) {
         self.published.purgeable.store(true, Ordering::Relaxed);
         self.published.touched.store(true, Ordering::Relaxed);
     }
 
-    /// Asks for a cleaning of all that may be cleaned, the active segment included.
+    /// Requests a compaction pass over all eligible records, including the active segment.
     pub fn request_cleaning(&self) {
         self.set_compaction_status(|status| status.requests = status.requests.saturating_add(1));
         self.published.touched.store(true, Ordering::Relaxed);
         self.published.housekeeping.notify_one();
     }
 
-    /// How its compaction stands.
+    /// Returns the partition's compaction status.
     #[must_use]
     pub fn compaction_status(&self) -> CompactionStatus {
         CompactionStatus { size_bytes: self.log().size_bytes(), ..self.compaction.lock().clone() }
@@ -281,31 +280,30 @@ impl Replica {
         change(&mut self.compaction.lock());
     }
 
-    /// Rolls the active segment if it is old enough. Blocks: timestamps are in the files.
+    /// Rolls the active segment if it is old enough. Blocks, because it reads timestamps from the segment files.
     ///
     /// # Errors
-    /// If the log fails.
+    /// Fails on a log error other than a full disk.
     pub fn roll_by_age(&self, now: Timestamp) -> Result<(), LogError> {
         if !self.log().roll_due(now)? {
             return Ok(());
         }
         match self.log().roll() {
-            // Retention comes next, and may make room.
+            // Ignore a full disk, because retention runs next and may free space.
             Ok(()) | Err(LogError::Full) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the log start that retention asks for at `now`, if it is ahead of the present one and this replica
-    /// leads. Retention by time counts only with `by_time`. Blocks: timestamps are in the files.
+    /// Returns the log start offset that retention requires at `now`, if this replica is the leader and the offset would advance. Time-based retention only applies if `by_time` is set. Blocks, because it reads timestamps from the segment files.
     ///
     /// # Errors
-    /// If the log fails.
+    /// Fails if the log cannot be read.
     pub fn retention_due(&self, now: Timestamp, by_time: bool) -> Result<Option<NewLogStart>, LogError> {
         self.retention_due_in_round(now, by_time, true)
     }
 
-    /// As [`Replica::retention_due`]. `retention.bytes=0` removes the active segment only with `may_empty`.
+    /// Like [`Replica::retention_due`], but `retention.bytes=0` only deletes the active segment if `may_empty` is set.
     pub(crate) fn retention_due_in_round(
         &self,
         now: Timestamp,
@@ -315,17 +313,19 @@ impl Replica {
         if self.term().is_none() {
             return Ok(None);
         }
+
         let config = self.config();
         let log = self.log();
         let marks = self.watermarks();
         if self.coordinates {
-            // The machine's snapshots have all of it. A segment's worth is kept for operators who want to read it.
+            // A coordinator's snapshots contain its whole state. Keep one segment's worth of log for operators to inspect.
             let bytes = u64::try_from(config.segment_bytes).ok();
             return new_log_start(&log.segments(), marks.log_start, marks.high_watermark, bytes, |_| Ok(false));
         }
         if !config.delete {
             return Ok(None);
         }
+
         let bytes = config.retention_bytes.and_then(|bytes| u64::try_from(bytes).ok());
         let bytes = bytes.map(|bytes| bytes.max(u64::from(!may_empty)));
         let ms = config.retention_ms.filter(|ms| by_time && *ms >= 0);
@@ -334,14 +334,14 @@ impl Replica {
         new_log_start(&log.readable_segments(), marks.log_start, marks.high_watermark, bytes, is_old)
     }
 
-    /// Rolls the active segment if log start has passed all of it, or cleaning some, so that it can be removed. Blocks.
+    /// Rolls the active segment so that it can be deleted, if the log start offset has passed all of it or compaction has passed part of it. Blocks.
     ///
     /// # Errors
-    /// If the log fails. Housekeeping then tries again in its next round.
+    /// Fails on a log error. Housekeeping then retries in its next round.
     pub fn roll_below_log_start(&self) -> Result<(), LogError> {
         let marks = self.watermarks();
         let state = self.log().state();
-        // With `retention.bytes=0` the next round deletes the rest, if the segment has ended by then.
+        // With `retention.bytes=0`, also roll a partially deleted segment, so that the next round can delete the rest of it.
         let emptied = if self.config().retention_bytes == Some(0) { marks.log_start } else { Offset(0) };
         let removed_below = self.log().cleaned().cut_limit.max(emptied);
         let has_removed = self.log().active_start().is_some_and(|(_, first)| first < removed_below);
@@ -351,26 +351,26 @@ impl Replica {
         self.log().roll().inspect_err(|_| self.published.purgeable.store(true, Ordering::Relaxed))
     }
 
-    /// Whether so many followers have a full disk that a new batch would reach no majority.
+    /// Returns whether full disks on followers would prevent a new batch from reaching a majority.
     pub(crate) fn has_full_followers(&self) -> bool {
         self.published.node.full_disks.block_majority(self.group.me().broker, || self.group.members().voters)
     }
 
-    /// Stops serving. Requests that wait are answered with a retriable error.
+    /// Stops the replica. Pending requests fail with a retriable error.
     pub async fn close(&self) {
         self.published.node.close(self.id);
         self.published.marks.update(|marks| marks.term = None);
         self.group.stop().await;
-        // The next replica to open the log must find all its files. Before the log has ended, a thread may add one.
+        // Wait for the log to close. Until then a thread may still create a file, which the next replica to open this log would miss.
         close_log(self.log()).await;
     }
 }
 
-/// Ends the use of a log: see [`Log::close`].
+/// Closes a log with [`Log::close`], and waits for any segment swap in progress.
 pub async fn close_log(log: &Arc<Log>) {
     if !log.try_close() {
         let ending = Arc::clone(log);
-        // A disk that has stopped takes no more writes.
+        // The error can be ignored, because a stopped disk accepts no more writes.
         let _ = on_disk(&log.disk(), Lane::Write, move || ending.close()).await;
     }
     let (tell, swapped) = tokio::sync::oneshot::channel::<()>();
@@ -383,7 +383,7 @@ pub(super) fn set_flush_intervals(group: &Group, config: &TopicConfig) {
     group.flusher().set_intervals(least(config.flush_messages), least(config.flush_ms));
 }
 
-/// Returns how a log is laid out under a topic's configs.
+/// Returns the segment settings for a topic config.
 #[must_use]
 pub fn log_config(config: &TopicConfig) -> LogConfig {
     LogConfig {

@@ -1,4 +1,4 @@
-//! What is handed to a partition's leader task, and what comes of it.
+//! The requests that a partition's leader task handles, and their results.
 
 use bytes::Bytes;
 
@@ -8,50 +8,50 @@ use crate::machine::transaction_state::Admission;
 use crate::protocol::batch::BatchHeader;
 use crate::raft::reserve::Purpose;
 
-/// A batch handed to a partition.
+/// A batch submitted to a partition.
 pub struct Submission {
-    /// One whole v2 batch that has passed every check which needs no state.
+    /// One whole v2 batch that has passed all stateless checks.
     pub batch: Bytes,
-    /// Its header.
+    /// The batch's parsed header.
     pub header: BatchHeader,
-    /// What it has to do with transactions.
+    /// The batch's transaction verification status, or the marker that it contains.
     pub admission: Admission,
-    /// Called once with the outcome, as soon as the client may be told.
+    /// Called once with the outcome, as soon as it is safe to respond to the client.
     pub done: Done,
 }
 
 /// Receives the outcome of a submission.
 pub type Done = Box<dyn FnOnce(Result<Submitted, SubmitError>) + Send>;
 
-/// A batch that is committed and durable as its topic promises.
+/// A batch that is committed with the durability configured for its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Submitted {
-    /// The offset of its first record.
+    /// The offset of the batch's first record.
     pub base_offset: Offset,
-    /// Whether it had been appended by an earlier request already (an idempotent retry).
+    /// Whether the batch was an idempotent retry that an earlier request had already appended.
     pub duplicate: bool,
 }
 
-/// Why a batch was not taken.
+/// An error submitting a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// This replica does not lead the partition, or is stopping.
-    #[error("this replica does not lead the partition")]
+    /// This replica is not the partition's leader, or is stopping.
+    #[error("this replica is not the leader of the partition")]
     NotLeader,
-    /// The disk is full. Reads go on, and writes do once there is room.
+    /// The disk is full. Reads continue, and writes resume once space is freed.
     #[error("no space left for partition {0}")]
     StorageFull(PartitionId),
-    /// The producer's state refuses it.
+    /// The batch failed validation against the producer's state.
     #[error("{0:?}")]
     Refused(Refusal),
     /// The batch may or may not be committed.
-    #[error("whether the batch is committed is unknown")]
+    #[error("it is unknown whether the batch was committed")]
     Unknown,
 }
 
 /// A request to a partition's leader task.
 pub(crate) enum Request {
     Batch(Submission, Purpose),
-    /// A command for the partition's machine, and what to call with its outcome.
+    /// A command for the partition's state machine, and the callback for its outcome.
     Command(Bytes, Box<dyn FnOnce(Result<(), SubmitError>) + Send>),
 }

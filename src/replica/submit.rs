@@ -1,4 +1,4 @@
-//! The leader task: reserves space, decides, proposes, and answers when what an answer rests on is applied.
+//! The leader task. It reserves disk space, validates and proposes batches, and responds once the entries that a response depends on are applied.
 
 use std::sync::{Arc, Weak};
 
@@ -16,7 +16,7 @@ use crate::raft::types::Placed;
 use crate::raft::{Command, ProposeError};
 use crate::sync::{Mutex, order};
 
-/// Runs until the replica is dropped or its core stops.
+/// Runs the leader task until the replica is dropped.
 pub(super) async fn run(
     replica: Weak<Replica>,
     leader: Arc<Mutex<Leader, order::Leader>>,
@@ -55,8 +55,7 @@ fn progress(replica: &Replica) -> ReplicaProgress {
     }
 }
 
-/// Takes a step, and reserves room on the disk if the step lacks it. That must happen before Raft sees an entry: an
-/// append that fails ends the group's core.
+/// Runs `step`, reserving disk space and retrying if the step needs space. Space must be reserved before Raft sees the entry, because a failed append stops the Raft core.
 async fn with_room<T>(
     replica: &Replica,
     what: Purpose,
@@ -67,7 +66,7 @@ async fn with_room<T>(
         match step(has_room) {
             Ok(taken) => return Ok(taken),
             Err(Lacks::Leadership) => return Err(SubmitError::NotLeader),
-            // Ends of transactions and deletions would wait behind a batch that cannot be committed.
+            // Reject a batch that cannot reach a majority. Otherwise transaction markers and deletions would be stuck behind it.
             Err(Lacks::Room(_)) if what == Purpose::Records && replica.has_full_followers() => {
                 return Err(SubmitError::StorageFull(replica.id));
             }
@@ -79,9 +78,10 @@ async fn with_room<T>(
 
 async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submission, purpose: Purpose) {
     let Submission { batch, header, admission, done } = submission;
-    // On a full disk, a marker that readers wait for may take of the reserve. No transaction opens there, so they are few.
+    // A marker that ends an open transaction may use the reserve on a full disk, because consumers are waiting for it. Such markers are few, since no new transaction can start on a full disk.
     let ended = admission.marker().and_then(|marker| replica.transactional_producer(marker.producer.id)?.open);
     let purpose = if ended.is_some() { Purpose::Commands } else { purpose };
+
     let (machine, is_new) = (replica.machine(), replica.is_new());
     let step = |has_room| shared.take_batch(&header, admission, has_room, is_new, machine, || progress(replica));
     match with_room(replica, purpose, step).await {
@@ -89,7 +89,7 @@ async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submissio
             shared.leader.lock().send_back(&header);
             done(Err(error));
         }
-        // A deposed leader that does not know it yet may refuse what the present leader would take.
+        // Without a lease this leader may be deposed, and could reject a batch that the current leader would accept.
         Ok(Step::Answer(Answer::Refused(_))) if replica.term().is_none() => done(Err(SubmitError::NotLeader)),
         Ok(Step::Answer(answer)) => done(answered(answer)),
         Ok(Step::After(index, answer)) => shared.park(index, move |applied| {
@@ -112,7 +112,8 @@ async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submissio
                     Err(error) => Err(error.into()),
                 });
             };
-            // The decision holds only at the predicted place. Anywhere else, an empty entry stands in for the batch.
+
+            // The decision is only valid at the predicted position. At any other position, a blank entry is stored instead of the batch.
             replica
                 .group
                 .propose(term, Command::Conditional(place.index, place.base_offset, Placed::Records(batch)), ended)
@@ -121,7 +122,7 @@ async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submissio
     }
 }
 
-/// Returns what to call with the outcome. A planted bug acknowledges the batch here.
+/// Returns the completion callback unchanged, unless the `AckBeforeMajority` bug is planted, which acknowledges the batch immediately.
 fn acknowledged_first(replica: &Replica, done: Done, place: Place) -> Done {
     if !replica.flaws.has(Flaw::AckBeforeMajority) {
         return done;
@@ -158,6 +159,7 @@ async fn propose_command(
         Ok(taken) => taken,
         Err(error) => return done(Err(error)),
     };
+
     let proposal = shared.clone();
     let ended = move |outcome: Result<crate::raft::group::Proposed, ProposeError>| {
         proposal.ended(place.index, outcome.is_ok(), None);

@@ -1,4 +1,4 @@
-//! What readers of a partition may see, published as one value, and how fetches wait for it to move.
+//! Publishes a partition's watermarks atomically, and lets fetches wait for them to change.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -9,30 +9,30 @@ use crate::ids::{LogId, Offset, Term};
 use crate::machine::transaction_state::TransactionMarks;
 use crate::sync::{Mutex, order};
 
-/// What readers may see: one consistent value.
+/// A consistent view of the offsets that are visible to readers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Watermarks {
-    /// Records below this offset are committed: readers see them.
+    /// The high watermark. Records below it are committed and visible to readers.
     pub high_watermark: Offset,
-    /// The first offset that readers may still read.
+    /// The log start offset, which is the first offset that clients can read.
     pub log_start: Offset,
     /// The last applied entry.
     pub applied: Option<LogId>,
-    /// The term in which this replica serves, if it does.
+    /// The current term, if this replica is serving as leader.
     pub term: Option<Term>,
     /// Open and aborted transactions. They change only together with the high watermark.
     pub transactions: TransactionMarks,
 }
 
 impl Watermarks {
-    /// The last stable offset: all transactions with records below it have ended.
+    /// Returns the last stable offset. All transactions with records below it have completed.
     #[must_use]
     pub fn last_stable(&self) -> Offset {
         self.transactions.first_open.map_or(self.high_watermark, |first| first.max(self.log_start))
     }
 }
 
-/// A fetch's list of the partitions that have moved, so that it looks at no others when it wakes.
+/// The set of partitions whose watermarks have changed, so that a woken fetch only checks those partitions.
 #[derive(Debug, Default)]
 pub struct ReadyList {
     ready: Mutex<BTreeSet<usize>>,
@@ -40,7 +40,7 @@ pub struct ReadyList {
 }
 
 impl ReadyList {
-    /// An empty list.
+    /// Creates an empty list.
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::default()
@@ -51,13 +51,13 @@ impl ReadyList {
         self.notify.notify_one();
     }
 
-    /// Takes the tokens of the partitions that moved since the last call.
+    /// Returns and clears the tokens of the partitions whose watermarks changed since the last call.
     #[must_use]
     pub fn take(&self) -> BTreeSet<usize> {
         std::mem::take(&mut *self.ready.lock())
     }
 
-    /// Waits until some partition has moved. A move before the call counts.
+    /// Waits until the watermarks of any subscribed partition change. A change before the call also counts.
     pub async fn wait(&self) {
         self.notify.notified().await;
     }
@@ -80,16 +80,16 @@ impl Published {
         self.state.lock()
     }
 
-    /// Returns the present watermarks.
+    /// Returns the current watermarks.
     #[must_use]
     pub fn get(&self) -> Watermarks {
         self.lock().marks
     }
 
-    /// Changes the watermarks and wakes the subscribers if anything that they can see has moved.
+    /// Updates the watermarks, and wakes the subscribers if the high watermark, log start offset or term changed.
     ///
     /// # Panics
-    /// If the high watermark or log start would go back (`hw-regress`, `log-start-regress`).
+    /// Panics if the high watermark or the log start offset would decrease (`hw-regress`, `log-start-regress`).
     pub fn update(&self, change: impl FnOnce(&mut Watermarks)) {
         let mut state = self.lock();
         let before = state.marks;
@@ -97,6 +97,7 @@ impl Published {
         let after = state.marks;
         assert!(after.high_watermark >= before.high_watermark, "hw-regress: {before:?} to {after:?}");
         assert!(after.log_start >= before.log_start, "log-start-regress: {before:?} to {after:?}");
+
         let moved = after.high_watermark != before.high_watermark
             || after.log_start != before.log_start
             || after.term != before.term;

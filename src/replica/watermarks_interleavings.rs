@@ -1,5 +1,4 @@
-//! Moves of the watermarks and fetches that wait for them, under a scheduler that explores interleavings: no move is
-//! missed.
+//! Tests under thread interleavings that a waiting fetch never misses a watermark update.
 
 #![allow(clippy::unwrap_used)]
 
@@ -22,7 +21,7 @@ fn interleaved_moves_reach_a_fetch_that_waits() {
         };
         let list = ReadyList::new();
         let mut seen = published.subscribe(&list, 7).high_watermark;
-        // Like a fetch, this looks only at partitions that have moved.
+        // Like a fetch, only read the watermarks of partitions that are reported as changed.
         while seen < Offset(MOVES) {
             if list.take().contains(&7) {
                 seen = published.get().high_watermark;
