@@ -1,69 +1,67 @@
-//! What a broker with an empty data directory does: create a cluster, join one, or wait.
+//! Decides whether a broker with an empty data directory creates a cluster, joins one, or waits.
 //!
-//! One list of seeds never leads to two clusters. The seed with the lowest id creates the cluster, and only when every
-//! seed answers, has the same list, and belongs to no cluster. A broker that is no seed never creates one. A broker
-//! that finds a seed with a cluster joins that cluster.
+//! One seed list never produces two clusters. The seed with the lowest id creates the cluster, and only once every seed responds, has the same seed list, and belongs to no cluster. A broker that is not a seed never creates a cluster. If any seed already belongs to a cluster, the broker joins that cluster.
 
 use std::collections::BTreeMap;
 
 use super::messages::Introduction;
 use crate::ids::BrokerId;
 
-/// What to do now.
+/// The next bootstrap action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Create a cluster.
     Found,
     /// Join a cluster through one of its brokers.
     Join {
-        /// Where that broker listens.
+        /// The address of the broker to join through.
         address: String,
         /// The cluster's id.
         cluster_id: String,
     },
-    /// Ask again in a moment. The reason is for operators.
+    /// Query the seeds again shortly. The string is the reason, for operators.
     Wait(String),
 }
 
-/// A mistake that waiting does not resolve.
+/// A misconfiguration that retrying cannot resolve.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
-    /// The seeds are of two clusters.
-    #[error("cluster.seeds names brokers of two clusters: {first} at {first_at} and {second} at {second_at}")]
+    /// The seeds belong to two different clusters.
+    #[error("cluster.seeds lists brokers of two different clusters: {first} at {first_at} and {second} at {second_at}")]
     TwoClusters {
-        /// A cluster's id.
+        /// The first cluster's id.
         first: String,
-        /// One of its brokers.
+        /// The address of a broker in the first cluster.
         first_at: String,
-        /// The other cluster's id.
+        /// The second cluster's id.
         second: String,
-        /// One of its brokers.
+        /// The address of a broker in the second cluster.
         second_at: String,
     },
-    /// A seed has another `cluster.name`.
-    #[error("the broker at {at} is of the cluster {theirs:?}, but cluster.name is {mine:?}")]
+    /// A seed has a different `cluster.name`.
+    #[error("the broker at {at} belongs to cluster {theirs:?}, but cluster.name is {mine:?}")]
     OtherName {
-        /// Where the seed listens.
+        /// The seed's address.
         at: String,
-        /// Its cluster's name.
+        /// The seed's cluster name.
         theirs: String,
-        /// What this broker is configured with.
+        /// This broker's configured cluster name.
         mine: String,
     },
-    /// Another broker has this one's id.
-    #[error("the broker at {at} has the id {id} too: give each broker an id of its own (broker.id)")]
+    /// Another broker has the same id as this broker.
+    #[error("the broker at {at} also has id {id}: give each broker a unique broker.id")]
     SameId {
-        /// Where that broker listens.
+        /// The other broker's address.
         at: String,
-        /// The id.
+        /// The duplicate broker id.
         id: BrokerId,
     },
 }
 
-/// Returns what to do, given each seed's answer by its address (`None` if it is silent).
+/// Returns the next bootstrap action. `answers` maps each seed's address to its response, or to `None` if it did not respond.
 ///
 /// # Errors
-/// If only an operator can resolve it.
+/// Fails on a misconfiguration that an operator must fix.
 pub fn step(me: &Introduction, answers: &BTreeMap<String, Option<Introduction>>) -> Result<Step, Trouble> {
     let mut cluster: Option<(&str, &str)> = None;
     for (at, seed) in answers.iter().filter_map(|(at, answer)| Some((at.as_str(), answer.as_ref()?))) {
@@ -89,28 +87,30 @@ pub fn step(me: &Introduction, answers: &BTreeMap<String, Option<Introduction>>)
             _ => cluster = Some((id, at)),
         }
     }
+
     if let Some((cluster_id, address)) = cluster {
         return Ok(Step::Join { address: address.to_owned(), cluster_id: cluster_id.to_owned() });
     }
+
     if let Some((silent, _)) = answers.iter().find(|(_, answer)| answer.is_none()) {
-        return Ok(Step::Wait(format!("the seed {silent} does not answer")));
+        return Ok(Step::Wait(format!("the seed {silent} is not responding")));
     }
     let seeds = || answers.iter().filter_map(|(at, answer)| Some((at, answer.as_ref()?)));
     let mine = sorted(&me.seeds);
     if let Some((at, _)) = seeds().find(|(_, seed)| sorted(&seed.seeds) != mine) {
         return Ok(Step::Wait(format!(
-            "the seed {at} has another list of seeds: cluster.seeds must be the same on each"
+            "the seed {at} has a different seed list: cluster.seeds must be the same on every seed"
         )));
     }
+
     match seeds().map(|(_, seed)| seed).min_by_key(|seed| seed.broker) {
         Some(lowest) if lowest.directory == me.directory => Ok(Step::Found),
-        Some(lowest) => Ok(Step::Wait(format!("broker {} founds the cluster", lowest.broker))),
+        Some(lowest) => Ok(Step::Wait(format!("broker {} will bootstrap the cluster", lowest.broker))),
         None => Ok(Step::Wait("there are no seeds".to_owned())),
     }
 }
 
-/// Returns a seed whose name seems to lead to another broker. The broker that it should lead to is then missing among
-/// the answers, and may create a cluster too. The name may also be an alias, so the caller waits only for a while.
+/// Returns a seed whose name appears to resolve to the wrong broker. The intended broker is then missing from the responses and might create a second cluster. The name could also be a harmless alias, so the caller only waits for a limited time.
 #[must_use]
 pub fn misdirected<'a>(me: &Introduction, answers: &'a BTreeMap<String, Option<Introduction>>) -> Option<&'a str> {
     let seeds = || answers.iter().filter_map(|(at, answer)| Some((at, answer.as_ref()?)));
@@ -169,10 +169,10 @@ mod tests {
     fn no_broker_founds_while_a_seed_is_silent_or_was_told_something_else() {
         let mut all = answers([1, 2].map(broker));
         all.insert(at(3), None);
-        assert_eq!(step(&broker(1), &all), Ok(Step::Wait("the seed broker-3:9192 does not answer".to_owned())));
+        assert_eq!(step(&broker(1), &all), Ok(Step::Wait("the seed broker-3:9192 is not responding".to_owned())));
         let other = Introduction { seeds: vec![at(3), at(2)], ..broker(3) };
         assert!(
-            matches!(step(&broker(1), &answers([broker(1), broker(2), other])), Ok(Step::Wait(why)) if why.contains("another list"))
+            matches!(step(&broker(1), &answers([broker(1), broker(2), other])), Ok(Step::Wait(why)) if why.contains("different seed list"))
         );
     }
 
@@ -199,7 +199,7 @@ mod tests {
         let mut all = answers([broker(1), of(2, "c")]);
         all.insert(at(3), None);
         assert_eq!(step(&broker(1), &all), Ok(Step::Join { address: at(2), cluster_id: "c".to_owned() }));
-        // A broker that lost its data joins again, although its own address among the seeds is silent.
+        // A broker that lost its data rejoins, even though its own seed address does not respond.
         assert_eq!(step(&broker(3), &all), Ok(Step::Join { address: at(2), cluster_id: "c".to_owned() }));
     }
 

@@ -1,11 +1,11 @@
-//! How a call to another broker fails.
+//! The error type for RPCs to other brokers.
 
 use std::time::Duration;
 
 use tokio::time::timeout;
 use tonic::Status;
 
-/// A call that was not answered, or not correctly, with the reason for operators.
+/// An RPC that failed or returned an invalid response. Contains the reason, for operators.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CallFailed(pub(super) String);
@@ -22,6 +22,6 @@ pub(super) async fn within<T>(
 ) -> Result<T, CallFailed> {
     match timeout(patience, call).await {
         Ok(answer) => Ok(answer?.into_inner()),
-        Err(_) => Err(CallFailed(format!("no answer within {} s", patience.as_secs()))),
+        Err(_) => Err(CallFailed(format!("no response within {} s", patience.as_secs()))),
     }
 }

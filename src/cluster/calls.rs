@@ -1,4 +1,4 @@
-//! Calls to other brokers.
+//! The client side of the cluster RPCs to other brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,22 +19,22 @@ use crate::raft::transport::proto::membership_client::MembershipClient;
 use crate::raft::transport::proto::{self, barrier_reply, change_reply, elect_reply, join_reply, quorum_reply};
 use crate::raft::transport::wire;
 
-/// How long a hello may take, including its connection.
+/// The timeout for a Hello request, including connection setup.
 const HELLO_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a join may take: the controller may have to elect a leader first.
+/// The timeout for a Join request, which may have to wait for a controller election.
 const JOIN_PATIENCE: Duration = Duration::from_secs(10);
-/// How long the controller's leader may take to commit a change.
+/// The timeout for the controller leader to commit a change.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a leader may take until other replicas lead what it was asked to hand over.
+/// The timeout for a broker to complete the leadership transfers in an Elect request.
 const ELECT_PATIENCE: Duration = Duration::from_secs(10);
-/// How long the controller's leader may take to say how far it is.
+/// The timeout for the controller leader to report its applied index.
 const BARRIER_PATIENCE: Duration = Duration::from_secs(1);
 
 fn empty() -> CallFailed {
-    CallFailed("an empty answer".to_owned())
+    CallFailed("the response is empty".to_owned())
 }
 
-/// Connects to the broker that listens at `address`, for a call or two.
+/// Creates a short-lived link to the broker at `address`.
 fn way(network: &Arc<dyn Network>, address: &str, cluster: &str) -> Result<Arc<Link>, CallFailed> {
     Link::to_stranger(address, cluster, network).map_err(|error| CallFailed(error.to_string()))
 }
@@ -47,10 +47,10 @@ fn peers(wire: Vec<proto::Peer>) -> Vec<Peer> {
     wire.into_iter().map(|peer| (BrokerId(peer.broker), peer.address)).collect()
 }
 
-/// Introduces this broker to the one that listens at `address`.
+/// Exchanges identities with the broker at `address`.
 ///
 /// # Errors
-/// If there is no answer, or none that can be read.
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn hello(network: &Arc<dyn Network>, address: &str, me: &Introduction) -> Result<Hello, CallFailed> {
     let link = way(network, address, "")?;
     let request = link.request(proto::HelloRequest { me: Some(put_introduction(me)) });
@@ -59,10 +59,10 @@ pub async fn hello(network: &Arc<dyn Network>, address: &str, me: &Introduction)
     Ok(Hello { me, peers: peers(reply.peers), superseded: reply.superseded, removed: reply.removed })
 }
 
-/// Asks the broker that listens at `address` to add this one to its cluster.
+/// Asks the broker at `address` to add this broker to its cluster.
 ///
 /// # Errors
-/// As [`hello`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn join(
     network: &Arc<dyn Network>,
     address: &str,
@@ -90,10 +90,10 @@ pub async fn join(
     })
 }
 
-/// Has the broker that listens at `address` make its data directory ready for a level, which it must know.
+/// Asks the broker at `address` to prepare its data directory for a cluster version, which that broker must support.
 ///
 /// # Errors
-/// As [`hello`], and if it refuses.
+/// Fails if the broker does not respond, its response is invalid, or it rejects the request.
 pub async fn make_ready(
     network: &Arc<dyn Network>,
     address: &str,
@@ -109,10 +109,10 @@ pub async fn make_ready(
     }
 }
 
-/// Sends the controller's leader a change that was decided on the state of `version`.
+/// Sends the controller leader a metadata change that was computed from the state at `version`.
 ///
 /// # Errors
-/// As [`hello`]. It is unknown then whether the change was made.
+/// Fails if the leader does not respond or its response is invalid. The change may or may not have been applied in that case.
 pub async fn change(link: &Link, version: RaftIndex, entry: Bytes) -> Result<Changed, CallFailed> {
     let crc = crc32c(&[&entry]);
     let request = link.request(proto::ChangeRequest { version: version.0, entry, crc });
@@ -126,10 +126,10 @@ pub async fn change(link: &Link, version: RaftIndex, entry: Bytes) -> Result<Cha
     })
 }
 
-/// Asks the controller's leader up to where its log is applied. Returns `None` if that broker does not lead.
+/// Requests the controller leader's applied index. Returns `None` if the broker is not the controller leader.
 ///
 /// # Errors
-/// As [`hello`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn barrier(link: &Link) -> Result<Option<RaftIndex>, CallFailed> {
     let request = link.request(proto::BarrierRequest {});
     let reply = within(BARRIER_PATIENCE, client(link).barrier(request)).await?;
@@ -139,28 +139,28 @@ pub async fn barrier(link: &Link) -> Result<Option<RaftIndex>, CallFailed> {
     })
 }
 
-/// Waits a while until a broker has applied the controller's log up to `index`. Returns whether it has.
+/// Waits briefly for a broker to apply the controller log up to `index`. Returns whether it did.
 ///
 /// # Errors
-/// As [`hello`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn await_applied(link: &Link, index: RaftIndex) -> Result<bool, CallFailed> {
     let request = link.request(proto::AwaitAppliedRequest { index: index.0 });
     Ok(within(BARRIER_PATIENCE, link.coordinators().await_applied(request)).await?.is_applied)
 }
 
-/// Has a partition's leader append a batch of audit lines. Returns whether it is committed.
+/// Asks a partition's leader to append a batch of audit log lines. Returns whether the batch was committed.
 ///
 /// # Errors
-/// As [`hello`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn append_audit(link: &Link, partition: PartitionId, batch: Bytes) -> Result<bool, CallFailed> {
     let request = link.request(proto::AppendAuditRequest { partition: Some(wire::put_group(partition)), batch });
     Ok(within(JOIN_PATIENCE, link.coordinators().append_audit(request)).await?.is_committed)
 }
 
-/// Asks the controller's leader for the state of its group. Returns `None` if that broker does not lead.
+/// Requests the quorum status from the controller leader. Returns `None` if the broker is not the controller leader.
 ///
 /// # Errors
-/// As [`hello`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn quorum(link: &Link) -> Result<Option<Quorum>, CallFailed> {
     let request = link.request(proto::QuorumRequest {});
     let reply = within(BARRIER_PATIENCE, client(link).quorum(request)).await?;
@@ -179,17 +179,18 @@ pub async fn quorum(link: &Link) -> Result<Option<Quorum>, CallFailed> {
     }))
 }
 
-/// Asks a broker to have the preferred replicas lead partitions that it leads. Returns the outcomes in the same order.
+/// Asks a broker to transfer leadership of the given partitions to their preferred replicas. Returns the outcomes in the order of `partitions`.
 ///
 /// # Errors
-/// As [`hello`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn elect(link: &Link, partitions: &[PartitionId]) -> Result<Vec<Elected>, CallFailed> {
     let groups = partitions.iter().map(|id| wire::put_group(*id)).collect();
     let reply = within(ELECT_PATIENCE, client(link).elect(link.request(proto::ElectRequest { groups }))).await?;
     if reply.outcomes.len() != partitions.len() {
         let (asked, told) = (partitions.len(), reply.outcomes.len());
-        return Err(CallFailed(format!("an answer about {told} partitions, of {asked}")));
+        return Err(CallFailed(format!("the response covers {told} partitions, but {asked} were requested")));
     }
+
     let elected = |outcome: elect_reply::Outcome| match outcome {
         elect_reply::Outcome::Done => Ok(Elected::Done),
         elect_reply::Outcome::NotNeeded => Ok(Elected::NotNeeded),

@@ -1,4 +1,4 @@
-//! The Membership service: decodes the calls of other brokers and hands them to the [`MembershipHandler`].
+//! The Membership gRPC service, which decodes requests from other brokers and passes them to the [`MembershipHandler`].
 
 use std::sync::Arc;
 
@@ -16,13 +16,12 @@ use crate::raft::transport::proto::{self, barrier_reply, change_reply, elect_rep
 use crate::raft::transport::service::check_cluster;
 use crate::raft::transport::wire;
 
-/// The most seeds in an introduction.
+/// The maximum number of seeds that a peer may send.
 const SEEDS_MAX: usize = 1_000;
-/// The longest text in an introduction.
+/// The maximum length of a string field that a peer may send.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// Hands calls to the handler. All but hellos must carry the id `cluster`; it is `None` before this broker has a
-/// cluster.
+/// Dispatches requests to the handler. Every request except Hello must carry the cluster id in `cluster`, which is `None` until this broker has joined a cluster.
 #[derive(Clone)]
 pub(super) struct MembershipService {
     pub(super) cluster: Option<String>,
@@ -38,7 +37,7 @@ impl MembershipService {
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
         match &self.cluster {
             Some(cluster) => check_cluster(cluster, request),
-            None => Err(Status::unavailable("this broker has no cluster yet")),
+            None => Err(Status::unavailable("this broker has not joined a cluster yet")),
         }
     }
 }
@@ -56,23 +55,25 @@ pub(super) fn put_introduction(from: &Introduction) -> proto::Introduction {
     }
 }
 
-/// Decodes an introduction. The error says what is wrong with it.
+/// Decodes and validates a broker's [`Introduction`]. The error describes the invalid field.
 pub(super) fn introduction(wire: Option<proto::Introduction>) -> Result<Introduction, String> {
-    let wire = wire.ok_or("the caller does not introduce itself")?;
+    let wire = wire.ok_or("the message does not identify the broker")?;
     if wire.protocol != PROTOCOL {
         return Err(format!(
-            "broker {} speaks version {} of the brokers' protocol, this one {PROTOCOL}: upgrade the older one",
+            "broker {} uses inter-broker protocol version {}, but this broker uses {PROTOCOL}: upgrade the older broker",
             wire.broker, wire.protocol
         ));
     }
+
     let texts = wire.seeds.iter().chain([&wire.cluster_id, &wire.cluster_name, &wire.address]);
     if wire.seeds.len() > SEEDS_MAX || texts.into_iter().any(|text| text.len() > TEXT_BYTES_MAX) {
-        return Err("an introduction that is too long".to_owned());
+        return Err("the broker's identity has too many seeds or a field that is too long".to_owned());
     }
-    let directory = <[u8; 16]>::try_from(&*wire.directory).map_err(|_| "a directory id that is not of 16 bytes")?;
+    let directory = <[u8; 16]>::try_from(&*wire.directory).map_err(|_| "the directory id must be 16 bytes long")?;
     if wire.broker < 0 {
-        return Err(format!("a broker with the id {}", wire.broker));
+        return Err(format!("invalid broker id {}", wire.broker));
     }
+
     Ok(Introduction {
         broker: BrokerId(wire.broker),
         directory: DirectoryId(directory),
@@ -80,7 +81,7 @@ pub(super) fn introduction(wire: Option<proto::Introduction>) -> Result<Introduc
         cluster_name: wire.cluster_name,
         address: wire.address,
         seeds: wire.seeds,
-        // The first released version sends no level.
+        // The first release does not send its highest supported cluster version.
         newest: Level(wire.newest_level).max(Level::FIRST),
     })
 }
@@ -102,10 +103,11 @@ impl Membership for MembershipService {
         self.check(&request)?;
         let request = request.into_inner();
         let from = introduction(request.me).map_err(Status::invalid_argument)?;
-        let kafka_port = u16::try_from(request.kafka_port).map_err(|_| Status::invalid_argument("a port too high"))?;
+        let kafka_port = u16::try_from(request.kafka_port).map_err(|_| Status::invalid_argument("the Kafka port is out of range"))?;
         if request.kafka_host.len().max(request.rack.len()) > TEXT_BYTES_MAX {
-            return Err(Status::invalid_argument("endpoints that are too long"));
+            return Err(Status::invalid_argument("the Kafka host or rack is too long"));
         }
+
         let endpoints =
             Endpoints { cluster: from.address.clone(), kafka_host: request.kafka_host, kafka_port, rack: request.rack };
         let outcome = match self.handler.join(from, endpoints).await {
@@ -125,7 +127,7 @@ impl Membership for MembershipService {
         self.check(&request)?;
         let request = request.into_inner();
         if crc32c(&[&request.entry]) != request.crc {
-            return Err(Status::data_loss("a change that was damaged on its way"));
+            return Err(Status::data_loss("the metadata change was corrupted in transit"));
         }
         let outcome = match self.handler.change(RaftIndex(request.version), request.entry).await {
             Changed::Applied(index) => change_reply::Outcome::Applied(index.0),
@@ -153,7 +155,7 @@ impl Membership for MembershipService {
         self.check(&request)?;
         let request = request.into_inner();
         let directory = <[u8; 16]>::try_from(&*request.directory)
-            .map_err(|_| Status::invalid_argument("a directory id that is not of 16 bytes"))?;
+            .map_err(|_| Status::invalid_argument("the directory id must be 16 bytes long"))?;
         let refused = self.handler.make_ready(DirectoryId(directory), Level(request.level)).await.err();
         Ok(Response::new(proto::MakeReadyReply { refused }))
     }

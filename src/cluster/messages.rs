@@ -1,4 +1,4 @@
-//! What brokers ask and tell each other about the cluster, and the trait that answers.
+//! The cluster messages that brokers exchange, and the trait that handles them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,147 +8,146 @@ use crate::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, Term};
 use crate::machine::controller::{DirectoryId, Endpoints, Level};
 use crate::net::BoxFuture;
 
-/// The version of what brokers say to each other. Brokers of different versions refuse each other.
+/// The inter-broker protocol version. Brokers with different protocol versions reject each other.
 pub const PROTOCOL: u32 = crate::raft::transport::PROTOCOL;
 
-/// A broker, and where it listens for others (`host:port`).
+/// A broker id and the address of its inter-broker listener (`host:port`).
 pub type Peer = (BrokerId, String);
 
-/// How a broker introduces itself to others.
+/// The identity and configuration that a broker presents to other brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// Its id.
+    /// The broker id.
     pub broker: BrokerId,
-    /// Its data directory.
+    /// The id of the broker's data directory.
     pub directory: DirectoryId,
-    /// Its cluster's id; `None` before it has a cluster.
+    /// The cluster id, or `None` if the broker has not joined a cluster yet.
     pub cluster_id: Option<String>,
-    /// Its cluster's name, as configured.
+    /// The configured cluster name.
     pub cluster_name: String,
-    /// Where it listens for others (`host:port`).
+    /// The address of the broker's inter-broker listener (`host:port`).
     pub address: String,
-    /// The seeds that it was given.
+    /// The configured seed addresses.
     pub seeds: Vec<String>,
-    /// The highest level that it knows.
+    /// The highest cluster version that the broker supports.
     pub newest: Level,
 }
 
-/// A broker's answer to an introduction.
+/// The response to a Hello request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The broker that answers.
+    /// The identity of the responding broker.
     pub me: Introduction,
-    /// The brokers that it knows, itself included.
+    /// The brokers known to the responding broker, including itself.
     pub peers: Vec<Peer>,
-    /// Whether the cluster knows the caller by another data directory.
+    /// Whether the caller's broker id is registered with a different data directory.
     pub superseded: bool,
     /// Whether the caller was removed from the cluster.
     pub removed: bool,
 }
 
-/// The answer to a broker that wants to join, or to come back.
+/// The response to a request to join or rejoin the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Joined {
-    /// It belongs to the cluster.
+    /// The broker is now a member of the cluster.
     In {
         /// The cluster's id.
         cluster_id: String,
-        /// The incarnation of its replica of the controller's group.
+        /// The incarnation of the broker's replica in the controller group.
         controller: Incarnation,
         /// The brokers of the cluster.
         peers: Vec<Peer>,
-        /// The cluster's level.
+        /// The cluster version.
         level: Level,
     },
-    /// The cluster does not take it: why.
+    /// The cluster rejected the broker for the given reason.
     Refused(String),
-    /// The cluster cannot decide now: why.
+    /// The cluster cannot process the request right now, for the given reason.
     Unavailable(String),
 }
 
-/// The outcome of a change that another broker has decided.
+/// The outcome of a metadata change sent to the controller leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changed {
-    /// It is applied on the controller's leader, as the entry at that index.
+    /// The controller leader has applied the change as the entry at this index.
     Applied(RaftIndex),
-    /// It was decided on an old state; the newest one is of this version. Nothing was changed.
+    /// The change was computed from stale state and was not applied. Contains the current version.
     Conflict(RaftIndex),
-    /// The broker that was asked does not lead the controller's group. Nothing was changed.
+    /// The receiving broker is not the controller leader. The change was not applied.
     NotLeader,
-    /// It may or may not be applied.
+    /// The change may or may not have been applied.
     Unknown,
-    /// There is no room for it. Nothing was changed.
+    /// The controller leader's disk is full. The change was not applied.
     Full,
 }
 
-/// The state of the controller's group.
+/// The status of the controller quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quorum {
-    /// The broker that leads it.
+    /// The controller leader.
     pub leader: BrokerId,
-    /// Its term.
+    /// The leader's term.
     pub term: Term,
-    /// The first entry that is not known to be committed.
+    /// The index of the first entry that is not known to be committed.
     pub high_watermark: RaftIndex,
-    /// Its replicas, by broker.
+    /// The controller replicas, ordered by broker id.
     pub members: Vec<QuorumMember>,
 }
 
-/// A replica of the controller's group.
+/// A replica in the controller quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumMember {
-    /// Its broker.
+    /// The broker that hosts the replica.
     pub broker: BrokerId,
-    /// Whether it votes.
+    /// Whether the replica is a voter rather than a learner.
     pub votes: bool,
-    /// The first entry that it is not known to hold.
+    /// The index after the last entry that the replica is known to have.
     pub end: Option<RaftIndex>,
-    /// How long its broker has been silent; `None` for the leader itself, and for a broker that was never heard.
+    /// The time since the last contact with the broker. `None` for the leader itself and for a broker that was never reachable.
     pub silence: Option<Duration>,
 }
 
-/// The outcome of electing a partition's preferred replica.
+/// The outcome of a preferred leader election for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Elected {
-    /// It leads now.
+    /// The preferred replica is now the leader.
     Done,
-    /// It led already.
+    /// The preferred replica was already the leader.
     NotNeeded,
-    /// It cannot be reached, or lacks entries that the leader has.
+    /// The preferred replica is unreachable or has not caught up with the leader.
     Unavailable,
-    /// The broker that was asked does not lead the partition.
+    /// The receiving broker is not the partition's leader.
     NotLeader,
 }
 
-/// Handles the calls of other brokers.
+/// Handles cluster RPCs from other brokers.
 pub trait MembershipHandler: Send + Sync + 'static {
-    /// Notes that a broker of `cluster` takes this one for a member, while this one has no cluster.
+    /// Records that a broker in `cluster` treats this broker as a member, although this broker has not joined any cluster.
     fn called(&self, cluster: &str);
-    /// Answers a broker that introduces itself.
+    /// Handles a Hello request from another broker.
     fn hello(&self, from: Introduction) -> Hello;
-    /// Adds a broker to the cluster, or back to it.
+    /// Adds a broker to the cluster, or readmits a returning broker.
     fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, Joined>;
-    /// Commits a change (an encoded entry) that another broker has decided on the state of `version`.
+    /// Commits an encoded metadata change that another broker computed from the state at `version`.
     fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, Changed>;
-    /// Returns the last entry applied here, if this broker leads the controller's group. All acknowledged ones are.
+    /// Returns the applied index if this broker is the controller leader. The index covers all acknowledged changes.
     fn barrier(&self) -> BoxFuture<'_, Option<RaftIndex>>;
-    /// Returns the state of the controller's group, if this broker leads it.
+    /// Returns the quorum status if this broker is the controller leader.
     fn quorum(&self) -> Option<Quorum>;
-    /// Makes this broker's data directory ready for a level, if it is `directory`. No older version opens it from then
-    /// on. The error says why not.
+    /// Prepares this broker's data directory for a cluster version, after which older releases refuse to open it. `directory` must match the directory's id. The error is the reason for a rejection.
     fn make_ready(&self, directory: DirectoryId, level: Level) -> BoxFuture<'_, Result<(), String>>;
-    /// Returns what answers calls about transactions, once this broker has started.
+    /// Returns the handler for transaction RPCs, or `None` while this broker is starting.
     fn transactions(&self) -> Option<Arc<dyn TransactionHandler>> {
         None
     }
-    /// Waits until this broker has applied the controller's log up to `index`. Returns whether it has.
+    /// Waits for this broker to apply the controller log up to `index`. Returns whether it did.
     fn await_applied(&self, _index: RaftIndex) -> BoxFuture<'_, bool> {
         Box::pin(async { false })
     }
-    /// Appends a batch of audit lines to a partition that this broker leads. Returns whether it is committed.
+    /// Appends a batch of audit log lines to a partition that this broker leads. Returns whether the batch was committed.
     fn append_audit(&self, _partition: PartitionId, _batch: bytes::Bytes) -> BoxFuture<'_, bool> {
         Box::pin(async { false })
     }
-    /// Has the preferred replicas lead these partitions. Returns the outcomes in the same order.
+    /// Transfers leadership of the given partitions to their preferred replicas. Returns the outcomes in the order of `partitions`.
     fn elect(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Vec<Elected>>;
 }

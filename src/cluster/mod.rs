@@ -1,12 +1,11 @@
-//! The cluster: how brokers find each other, which belong to it, and how they reach the controller's leader.
+//! Broker discovery, cluster membership, and RPCs to the controller leader.
 //!
-//! - [`bootstrap`]: whether a broker with an empty data directory creates a cluster, joins one, or waits. Pure.
-//! - [`calls`]: calls to other brokers.
-//! - [`membership_service`]: the answers to such calls.
-//! - [`port`]: the listener for other brokers.
+//! - [`bootstrap`]: decides whether a broker with an empty data directory creates a cluster, joins one, or waits. Does no I/O.
+//! - [`calls`]: the client side of the cluster RPCs.
+//! - [`membership_service`]: the server side of the cluster RPCs.
+//! - [`port`]: the inter-broker listener.
 //!
-//! What a broker says of itself is trusted only as to where it listens. The controller's committed state says which
-//! brokers belong to the cluster.
+//! The only self-reported information that is trusted is a broker's address. Cluster membership is determined by the controller's committed state.
 
 pub mod bootstrap;
 mod call_failed;

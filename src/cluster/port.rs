@@ -1,4 +1,4 @@
-//! The listener for other brokers. Each connection serves all of the brokers' services, told apart by their paths.
+//! The inter-broker listener. Each connection serves all inter-broker gRPC services, which are routed by request path.
 
 use std::io;
 use std::sync::Arc;
@@ -17,34 +17,34 @@ use crate::raft::transport::proto::membership_server::MembershipServer;
 use crate::raft::transport::serve::{Heard, serve_beats_and_hello, serve_connection};
 use crate::raft::transport::service::Service;
 
-/// The pause when the system has no file descriptor for another connection.
+/// The backoff after a failed accept, such as when the process is out of file descriptors.
 const ACCEPT_REST: Duration = Duration::from_millis(100);
-/// Connections of other brokers at a time: up to five from each, and some that only say hello.
+/// The maximum number of concurrent inter-broker connections. Each peer opens up to five, plus short-lived connections for Hello requests.
 const CONNECTIONS_MAX: usize = 4_096;
 
-/// How long a new connection may be silent before it says what it is for.
+/// How long a new connection may take to send the first bytes, which identify it as a heartbeat or regular connection.
 const SILENT_MAX: Duration = Duration::from_secs(3);
 
-/// What each connection serves.
+/// The services available on each inter-broker connection.
 #[derive(Clone)]
 pub struct Services {
-    /// Replication and heartbeats; `None` before this broker has a cluster.
+    /// The replication and heartbeat service, or `None` until this broker has joined a cluster.
     pub groups: Option<Service>,
-    /// Answers calls about the cluster.
+    /// The handler for cluster RPCs.
     pub handler: Arc<dyn MembershipHandler>,
 }
 
 impl Services {
-    /// Serves one connection until it ends.
+    /// Serves one connection until it closes.
     ///
     /// # Errors
-    /// If the connection fails.
+    /// Returns an error if the connection fails.
     pub async fn serve(self, connection: Connection) -> io::Result<()> {
         let (membership, heard) = self.membership();
         serve_connection(self.groups, Some(membership), Some(heard), connection).await
     }
 
-    /// Serves a connection for heartbeats alone: nothing else may keep their thread busy.
+    /// Serves a heartbeat connection. Other services are excluded so that they cannot keep the heartbeat thread busy.
     async fn serve_beats(self, connection: Connection) -> io::Result<()> {
         let (membership, heard) = self.membership();
         serve_beats_and_hello(self.groups, membership, heard, connection).await
@@ -58,14 +58,15 @@ impl Services {
     }
 }
 
-/// Serves a connection: on the runtime `beats` if it is for heartbeats, here otherwise.
+/// Serves a connection. Heartbeat connections run on the `beats` runtime, and all others on the current runtime.
 async fn serve_one(services: Services, connection: Connection, beats: &Handle) -> io::Result<()> {
     let (connection, is_for_beats) =
         timeout(SILENT_MAX, is_for_beats(connection)).await.map_err(|_| io::ErrorKind::TimedOut)??;
     if !is_for_beats {
         return services.serve(connection).await;
     }
-    // Ends with this future.
+
+    // The `JoinSet` aborts the task when this future is dropped.
     let mut apart = JoinSet::new();
     apart.spawn_on(services.serve_beats(connection), beats);
     match apart.join_next().await {
@@ -75,8 +76,7 @@ async fn serve_one(services: Services, connection: Connection, beats: &Handle) -
     }
 }
 
-/// Accepts connections until it is dropped, and serves those for heartbeats on the runtime `beats`. When `services`
-/// changes, it closes all earlier connections.
+/// Accepts connections until the future is dropped, and serves heartbeat connections on the `beats` runtime. Closes all existing connections when `services` changes.
 pub async fn serve(listener: Box<dyn Listener>, mut services: watch::Receiver<Services>, beats: Handle) {
     let mut connections = JoinSet::new();
     loop {
@@ -92,20 +92,21 @@ pub async fn serve(listener: Box<dyn Listener>, mut services: watch::Receiver<Se
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
             accepted = listener.accept_peer() => accepted,
         };
+
         match accepted {
             Ok(connection) if connections.len() >= CONNECTIONS_MAX => {
-                tracing::warn!(peer = %connection.peer, "refused a connection to the cluster's port: too many are open");
+                tracing::warn!(peer = %connection.peer, "rejected an inter-broker connection: too many open connections");
             }
             Ok(connection) => {
                 let (serving, peer, beats) = (services.borrow().clone(), connection.peer, beats.clone());
                 connections.spawn(async move {
                     if let Err(error) = serve_one(serving, connection, &beats).await {
-                        tracing::debug!(%peer, %error, "a connection of another broker ended");
+                        tracing::debug!(%peer, %error, "inter-broker connection closed");
                     }
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "could not accept a connection of another broker");
+                tracing::warn!(%error, "failed to accept an inter-broker connection");
                 tokio::time::sleep(ACCEPT_REST).await;
             }
         }

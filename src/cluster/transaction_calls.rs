@@ -1,4 +1,4 @@
-//! What brokers ask each other about transactions: each call, and how it is served.
+//! The client and server sides of the transaction RPCs between brokers.
 
 use std::time::Duration;
 
@@ -17,26 +17,26 @@ use crate::raft::transport::link::Link;
 use crate::raft::transport::proto::{self, join_transaction_request};
 use crate::raft::transport::wire;
 
-/// How long a call may take.
+/// The timeout for a transaction RPC.
 pub const PATIENCE: Duration = Duration::from_secs(2);
-/// The most partitions in one call for markers.
+/// The maximum number of partitions in one WriteMarkers request.
 pub const MARKERS_AT_ONCE: usize = 4096;
 
-/// The number of a transaction and the partitions that it lacks, or the coordinator's refusal.
+/// The result of adding or verifying partitions: the transaction number and the requested partitions that are not in the transaction, or the coordinator's error.
 pub type Joined = Result<(TransactionNumber, Vec<PartitionId>), ErrorCode>;
 
-/// Handles the calls of other brokers. With `relays`, it passes a call on to the broker that leads.
+/// Handles transaction RPCs from other brokers. If `relays` is set, the handler forwards the request to the leader.
 pub trait TransactionHandler: Send + Sync + 'static {
-    /// Has the coordinator of `id` add or verify partitions.
+    /// Asks the coordinator of the transactional id `id` to add or verify partitions.
     fn join(&self, id: Text, join: Join, relays: bool) -> BoxFuture<'_, Joined>;
-    /// Writes a marker into partitions. Returns those that may lack it.
+    /// Writes a transaction marker to the given partitions. Returns the partitions where the write was not confirmed.
     fn write_markers(
         &self,
         marker: Marker,
         partitions: Vec<PartitionId>,
         relays: bool,
     ) -> BoxFuture<'_, Vec<PartitionId>>;
-    /// Whether a coordinator has an open transaction of the producer with the partition; `None` if it is not here.
+    /// Returns whether a coordinator has an open transaction for `producer` that includes `partition`, or `None` if the coordinator is not on this broker.
     fn holds(
         &self,
         coordinator: PartitionId,
@@ -54,13 +54,13 @@ fn ids(groups: &[proto::Group]) -> Result<Vec<PartitionId>, Status> {
 }
 
 fn short(number: i32) -> Result<i16, Status> {
-    number.try_into().map_err(|_| Status::invalid_argument("an epoch or an error code of more than 16 bits"))
+    number.try_into().map_err(|_| Status::invalid_argument("an epoch or error code does not fit in 16 bits"))
 }
 
-/// Calls [`TransactionHandler::join`].
+/// Calls [`TransactionHandler::join`] on another broker.
 ///
 /// # Errors
-/// If there is no answer, or none that can be read.
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn join(link: &Link, id: &Text, join: &Join, relays: bool) -> Result<Joined, CallFailed> {
     let topics = join.partitions.topics().map(|(topic, name, partitions)| join_transaction_request::Topic {
         name: name.to_string(),
@@ -77,6 +77,7 @@ pub async fn join(link: &Link, id: &Text, join: &Join, relays: bool) -> Result<J
         adds: join.adds,
         relays,
     });
+
     let reply = within(PATIENCE, link.coordinators().join_transaction(request)).await?;
     Ok(match ErrorCode(short(reply.error_code)?) {
         ErrorCode::NONE => Ok((TransactionNumber(reply.number), ids(&reply.lacking)?)),
@@ -91,10 +92,11 @@ pub(super) async fn serve_join(
     let mut partitions = Partitions::default();
     for topic in &request.topics {
         if topic.name.len() > NAME_BYTES_MAX {
-            return Err(Status::invalid_argument("a topic's name that is too long"));
+            return Err(Status::invalid_argument("the topic name is too long"));
         }
         ids(&topic.partitions)?.into_iter().for_each(|id| partitions.insert(id, &topic.name));
     }
+
     let producer = ProducerIdentity::new(request.producer_id, short(request.producer_epoch)?);
     let join = Join { producer, partitions, adds: request.adds, connection: None };
     Ok(match handler.join(request.transactional_id.into(), join, request.relays).await {
@@ -105,10 +107,10 @@ pub(super) async fn serve_join(
     })
 }
 
-/// Calls [`TransactionHandler::write_markers`].
+/// Calls [`TransactionHandler::write_markers`] on another broker.
 ///
 /// # Errors
-/// As [`join`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn write_markers(
     link: &Link,
     marker: Marker,
@@ -128,18 +130,18 @@ pub(super) async fn serve_write_markers(
     request: proto::WriteMarkersRequest,
 ) -> Result<proto::WriteMarkersReply, Status> {
     if request.partitions.len() > MARKERS_AT_ONCE {
-        return Err(Status::invalid_argument("markers for too many partitions"));
+        return Err(Status::invalid_argument("too many partitions in one marker request"));
     }
     let marker = Marker::decode(&request.marker).filter(|_| crc_matches(&request.marker));
-    let marker = marker.ok_or_else(|| Status::data_loss("a marker that was damaged on its way"))?;
+    let marker = marker.ok_or_else(|| Status::data_loss("the transaction marker was corrupted in transit"))?;
     let lacking = handler.write_markers(marker, ids(&request.partitions)?, request.relays).await;
     Ok(proto::WriteMarkersReply { lacking: put_ids(&lacking) })
 }
 
-/// Calls [`TransactionHandler::holds`].
+/// Calls [`TransactionHandler::holds`] on another broker.
 ///
 /// # Errors
-/// As [`join`].
+/// Fails if the broker does not respond or its response is invalid.
 pub async fn holds(
     link: &Link,
     coordinator: PartitionId,
