@@ -1,10 +1,6 @@
-//! The cluster's controller, as this broker sees it: reads of committed state, and changes.
+//! This broker's handle to the controller, for reading and changing cluster metadata.
 //!
-//! Every broker has the controller's state and decides by itself. The controller's leader proposes the decision if the
-//! state has not changed since (`decided-on-newest`); else the broker decides again. The leader makes one change at a
-//! time and answers when it is applied, so no decision rests on anything uncommitted. The broker that decided applies
-//! it, too, before it answers. Before each decision it catches up with the leader, so that a refusal does not rest on
-//! old state.
+//! Every broker has a copy of the controller state and computes changes locally. The controller leader proposes a change only if the state is unchanged since the change was computed (`decided-on-newest`). Otherwise the broker recomputes it. The leader commits one change at a time and responds once it is applied, so no change depends on uncommitted state. The originating broker also applies the change before it responds. A broker catches up with the leader before computing a change, so that it never rejects a request based on stale state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,26 +27,26 @@ use crate::raft::{AppliedState, Command, Group, Node, Observer, ProposeError};
 use crate::replica::watermarks::Watermarks;
 use crate::sync::{Mutex as StateMutex, order};
 
-/// Tells this broker's tasks when the controller has applied something.
+/// Notifies this broker's tasks when the controller applies entries.
 #[derive(Debug)]
 pub struct Wake {
     changed: Notify,
     applied: watch::Sender<u64>,
-    /// Partitions that have to be compared with the controller's state although nothing was decided about them.
+    /// The partitions to reconcile with the controller state even though their metadata has not changed.
     again: StateMutex<BTreeSet<PartitionId>>,
     term: StateMutex<Option<Term>>,
     node: Arc<Node>,
 }
 
 impl Wake {
-    /// Creates an observer that tells `node` of the group's voters and terms.
+    /// Creates an observer that reports the controller group's voters and terms to `node`.
     #[must_use]
     pub fn new(node: Arc<Node>) -> Arc<Self> {
         let (again, term) = (StateMutex::default(), StateMutex::default());
         Arc::new(Self { changed: Notify::new(), applied: watch::Sender::new(0), again, term, node })
     }
 
-    /// Notes that the machine was restored from a checkpoint of everything up to `index`.
+    /// Records that the state machine was restored from a checkpoint at `index`.
     pub fn restored(&self, index: RaftIndex) {
         self.applied.send_if_modified(|applied| {
             let is_later = *applied < index.0;
@@ -59,7 +55,7 @@ impl Wake {
         });
     }
 
-    /// Returns the term whose first entry was applied last.
+    /// Returns the latest term whose first entry has been applied.
     #[must_use]
     pub fn term(&self) -> Option<Term> {
         *self.term.lock()
@@ -83,39 +79,39 @@ impl Observer for Wake {
 
 /// How long a change waits for the controller to have a leader.
 const LEADER_PATIENCE: Duration = Duration::from_secs(5);
-/// The pause before a change is tried again.
+/// The backoff before a change is retried.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// How often to check whether other brokers serve what a client waits for.
+/// How often [`ControllerHandle::wait_served`] polls for partitions that other brokers have started serving.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// How long a caller waits for a change to be committed.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(10);
-/// How long this broker may take to apply what the leader has.
+/// How long this broker may take to catch up with the controller leader.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The controller has no leader, or it cannot be reached: try again later.
+/// The controller has no leader or its leader is unreachable. The caller should retry later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the controller is not available")]
 pub struct Unavailable;
 
-/// Why a change was not made.
+/// An error changing cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError<E> {
-    /// The decision refused it.
+    /// The caller's `decide` function rejected the change.
     #[error("{0}")]
     Refused(E),
-    /// The controller cannot decide now; whether a proposed change was made is unknown.
+    /// The controller is unavailable. If the change was already proposed, it may or may not have been applied.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
 }
 
-/// What is left of the block of producer ids that was reserved last.
+/// The unused part of the most recently reserved block of producer ids.
 #[derive(Debug, Default)]
 struct ProducerIds {
     next: i64,
     end: i64,
 }
 
-/// The controller, as the rest of the broker sees it.
+/// The interface through which the rest of the broker accesses the controller.
 pub struct ControllerHandle {
     group: Arc<Group>,
     machine: Arc<StateMutex<Controller, order::Controller>>,
@@ -128,8 +124,7 @@ pub struct ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// Creates a handle on the controller's group. `fixed` is what this broker's file sets, by the broker's names of
-    /// the configs.
+    /// Creates a handle for the controller group. `fixed` holds the values from this broker's config file, keyed by broker config name.
     #[must_use]
     pub fn new(
         group: Group,
@@ -143,36 +138,36 @@ impl ControllerHandle {
         Self { group: Arc::new(group), machine, wake, order, producer_ids, served, broker, fixed }
     }
 
-    /// The controller's group.
+    /// Returns the controller's Raft group.
     #[must_use]
     pub fn group(&self) -> &Group {
         &self.group
     }
 
-    /// This broker's node in the cluster.
+    /// Returns this broker's node.
     pub(super) fn node(&self) -> &Node {
         &self.wake.node
     }
 
-    /// The last entry that is applied here.
+    /// Returns the index of the last entry applied on this broker.
     pub(super) fn applied(&self) -> RaftIndex {
         RaftIndex(*self.wake.applied.borrow())
     }
 
-    /// The broker that leads the controller's group, as far as this one knows.
+    /// Returns the controller leader, as far as this broker knows.
     #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {
         let leader = self.node().leader(PartitionId::CONTROLLER).map(|(broker, _)| broker);
         leader.filter(|leader| *leader != self.broker || self.leads())
     }
 
-    /// Returns whether this broker leads the controller's group.
+    /// Returns whether this broker is the controller leader.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.node().serving(PartitionId::CONTROLLER).is_some()
     }
 
-    /// Returns this broker's values for what a topic does not set.
+    /// Returns the broker-level defaults for configs that a topic does not override.
     #[must_use]
     pub fn broker_values<'a>(&'a self, controller: &'a Controller) -> BrokerValues<'a> {
         BrokerValues {
@@ -182,53 +177,52 @@ impl ControllerHandle {
         }
     }
 
-    /// A topic's configs as values, from what is set on it and on this broker.
+    /// Resolves a topic's effective config from its overrides and this broker's defaults.
     #[must_use]
     pub fn topic_config(&self, controller: &Controller, topic: &Values) -> TopicConfig {
         TopicConfig::resolve(topic, self.broker_values(controller))
     }
 
-    /// The controller's log.
+    /// Returns the controller's log.
     #[must_use]
     pub fn log(&self) -> &Arc<Log> {
         self.group.log()
     }
 
-    /// Reads committed state, under a short lock.
+    /// Calls `read` with the committed state. `read` runs under the controller lock and must be fast.
     pub fn read<T>(&self, read: impl FnOnce(&Controller) -> T) -> T {
         read(&self.machine.lock())
     }
 
-    /// A topic's id by its name.
+    /// Looks up a topic's id by name.
     #[must_use]
     pub fn topic_id(&self, name: &str) -> Option<TopicId> {
         self.read(|controller| controller.topic(name).map(|topic| topic.id))
     }
 
-    /// The name of the topic that has the id.
+    /// Looks up a topic's name by id.
     #[must_use]
     pub fn topic_name(&self, id: TopicId) -> Option<Text> {
         self.read(|controller| controller.topic_by_id(id).map(|topic| topic.name.as_str().into()))
     }
 
-    /// A partition by its topic's name and its number, if the cluster has it.
+    /// Looks up a partition by topic name and partition index.
     #[must_use]
     pub fn partition(&self, topic: &str, index: i32) -> Option<PartitionId> {
         let id = PartitionId { topic: self.topic_id(topic)?, partition: PartitionIndex(index) };
         self.has_partition(id).then_some(id)
     }
 
-    /// Whether the cluster has such a partition.
+    /// Returns whether the partition exists.
     #[must_use]
     pub fn has_partition(&self, id: PartitionId) -> bool {
         self.read(|controller| controller.replicas(id).is_some())
     }
 
-    /// Decides on committed state and commits the decision. Returns the decision's value once its records are applied,
-    /// here too. If the state changes meanwhile, `decide` is called again.
+    /// Computes a change from the committed state with `decide`, and commits it. Returns the value from `decide` once the records are applied on both the leader and this broker. If the state changes concurrently, `decide` is called again.
     ///
     /// # Errors
-    /// The decision's own refusal, or that the controller is not available.
+    /// Fails if `decide` rejects the change or the controller is unavailable.
     pub async fn change<T, E>(
         &self,
         decide: impl Fn(&Controller) -> Result<(Vec<Record>, T), E>,
@@ -243,7 +237,7 @@ impl ControllerHandle {
         }
     }
 
-    /// Tries once. Returns `None` if there is no leader now, or if the state has changed.
+    /// Makes one attempt at a change. Returns `None` if there is currently no leader or the state changed concurrently.
     async fn try_change<T, E>(
         &self,
         decide: &impl Fn(&Controller) -> Result<(Vec<Record>, T), E>,
@@ -260,11 +254,13 @@ impl ControllerHandle {
                 _ => Err(Unavailable.into()),
             };
         }
+
         let Some(link) = self.leader_link() else { return Ok(None) };
         let Ok(Some(newest)) = calls::barrier(&link).await else { return Ok(None) };
         if !self.wait_applied(newest).await {
             return Err(Unavailable.into());
         }
+
         let (version, decided) = self.read(|controller| (controller.version(), decide(controller)));
         let (records, value) = decided.map_err(ChangeError::Refused)?;
         if records.is_empty() {
@@ -277,16 +273,16 @@ impl ControllerHandle {
         }
     }
 
-    /// The link to the controller's leader, if that is another broker.
+    /// Returns the link to the controller leader, if the leader is another broker.
     pub(super) fn leader_link(&self) -> Option<Arc<Link>> {
         let (leader, _) = self.node().leader(PartitionId::CONTROLLER)?;
         self.node().peers().link(leader)
     }
 
-    /// Commits a change that another broker has decided on the state of `version`, if that is still the newest.
+    /// Commits a change that another broker computed from the state at `version`, if that version is still current.
     pub async fn propose(&self, version: RaftIndex, entry: Bytes) -> Changed {
         if record::decode_entry(&entry).is_err() {
-            // No replica could apply it.
+            // Never propose an undecodable entry, because no replica could apply it.
             return Changed::Unknown;
         }
         let Some((order, term)) = self.begin().await else { return Changed::NotLeader };
@@ -294,32 +290,30 @@ impl ControllerHandle {
         if newest == version { self.commit(order, term, entry).await } else { Changed::Conflict(newest) }
     }
 
-    /// Waits for the turn to decide as the leader, and returns the term. All earlier decisions are applied then.
-    /// Returns `None` if this broker does not lead, or if they take too long.
+    /// Acquires the lock that serializes changes on the leader, and returns it with the current term. All earlier changes are applied by then. Returns `None` if this broker is not the leader or the earlier changes take too long.
     async fn begin(&self) -> Option<(OwnedMutexGuard<()>, Term)> {
         let order = tokio::time::timeout(LEADER_PATIENCE, Arc::clone(&self.order).lock_owned()).await.ok()?;
-        // The state that is read next has all that earlier terms committed. If this term ends, nothing more is
-        // committed in it.
+        // Require the term's first entry to be applied, so that the state includes everything committed in earlier terms. If this broker is deposed later, its proposal in this term cannot commit.
         let term = self.group.term().filter(|term| self.wake.term() == Some(*term))?;
         self.leads().then_some((order, term))
     }
 
-    /// Returns the last entry applied here, if this broker leads the controller's group. All acknowledged ones are.
+    /// Returns the applied index if this broker is the controller leader. The index covers all acknowledged changes.
     #[must_use]
     pub fn barrier(&self) -> Option<RaftIndex> {
-        // Read before the lease is checked: the lease held then, too.
+        // Read the index before checking the lease, so that the check proves the lease was valid at the time of the read.
         let applied = self.applied();
         self.leads().then_some(applied)
     }
 
-    /// Waits until this broker has applied the controller's log up to `index`. Returns whether it has.
+    /// Waits for this broker to apply the controller log up to `index`. Returns `false` on timeout.
     pub async fn wait_applied(&self, index: RaftIndex) -> bool {
         let mut applied = self.wake.applied.subscribe();
         let wait = applied.wait_for(|applied| *applied >= index.0);
         matches!(tokio::time::timeout(CATCH_UP_PATIENCE, wait).await, Ok(Ok(_)))
     }
 
-    /// Waits until this broker has applied all that the controller has decided. Returns whether it has.
+    /// Waits for this broker to apply all committed metadata changes. Returns whether it caught up.
     pub async fn catch_up(&self) -> bool {
         if self.leads() {
             return true;
@@ -331,10 +325,10 @@ impl ControllerHandle {
         }
     }
 
-    /// Waits until each broker that this one hears has applied all that this one has.
+    /// Waits until every reachable broker has applied the controller log as far as this broker has.
     ///
     /// # Errors
-    /// A broker that is heard, and has not come so far in time.
+    /// Returns the id of a reachable broker that did not catch up in time.
     pub async fn await_everywhere(&self) -> Result<(), BrokerId> {
         let (node, index, deadline) = (self.node(), self.applied(), Instant::now() + COMMIT_PATIENCE);
         let waits = node.peers().addresses().into_iter().map(|(broker, _)| async move {
@@ -350,7 +344,7 @@ impl ControllerHandle {
         futures::future::join_all(waits).await.into_iter().collect()
     }
 
-    /// Like [`Self::catch_up`], but keeps trying as long as a change would: the controller may be between two leaders.
+    /// Like [`Self::catch_up`], but retries for as long as a change would, in case a controller election is in progress.
     pub async fn catch_up_soon(&self) -> bool {
         let deadline = Instant::now() + LEADER_PATIENCE;
         loop {
@@ -364,7 +358,7 @@ impl ControllerHandle {
         }
     }
 
-    /// Proposes a change and waits, in a task of its own: the next decision waits for it even if the caller goes away.
+    /// Proposes a change and waits for the outcome. The proposal runs in a separate task, so that it blocks the next change even if the caller is canceled.
     async fn commit(&self, order: OwnedMutexGuard<()>, term: Term, entry: Bytes) -> Changed {
         let group = Arc::clone(&self.group);
         let commit = tokio::spawn(async move {
@@ -372,62 +366,63 @@ impl ControllerHandle {
             drop(order);
             outcome
         });
-        // A leader that is cut off does not learn the outcome before it is connected again.
+        // A leader that is partitioned from its followers does not learn the outcome until it reconnects, so use a timeout.
         match tokio::time::timeout(COMMIT_PATIENCE, commit).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) | Err(_) => Changed::Unknown,
         }
     }
 
-    /// Returns a producer id that was never given out.
+    /// Allocates a producer id that has never been used.
     ///
     /// # Errors
-    /// If a new block cannot be reserved.
+    /// Fails if a new block of ids cannot be reserved.
     pub async fn producer_id(&self) -> Result<ProducerId, Unavailable> {
         let mut ids = self.producer_ids.lock().await;
         if ids.next == ids.end {
             let reserve =
                 |controller: &Controller| controller.decide_producer_ids().map(|(record, block)| (vec![record], block));
             let block = self.change(reserve).await.map_err(|error| {
-                tracing::warn!(%error, "no producer ids could be reserved");
+                tracing::warn!(%error, "failed to reserve a block of producer ids");
                 Unavailable
             })?;
             *ids = ProducerIds { next: block.start, end: block.end };
         }
+
         let id = ProducerId(ids.next);
         ids.next += 1;
         Ok(id)
     }
 
-    /// Returns a receiver that changes whenever something was applied.
+    /// Returns a receiver that is updated whenever the controller applies entries.
     #[must_use]
     pub fn decided(&self) -> watch::Receiver<u64> {
         self.wake.applied.subscribe()
     }
 
-    /// Waits until something was applied since the last call.
+    /// Waits until the controller has applied new entries since the last call.
     pub async fn changed(&self) {
         self.wake.changed.notified().await;
     }
 
-    /// Has a partition compared with the controller's state again, as if something had been decided about it.
+    /// Schedules a partition to be reconciled with the controller state, as if its metadata had changed.
     pub fn look_again(&self, id: PartitionId) {
         self.wake.again.lock().insert(id);
         self.wake.changed.notify_one();
     }
 
-    /// The partitions that [`Self::look_again`] has named since the last call.
+    /// Returns and clears the partitions passed to [`Self::look_again`] since the last call.
     #[must_use]
     pub fn take_again(&self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut *self.wake.again.lock())
     }
 
-    /// Wakes [`Self::wait_served`]: this broker may serve other partitions now.
+    /// Wakes the callers of [`Self::wait_served`], because the set of partitions that this broker serves may have changed.
     pub fn served(&self) {
         self.served.notify_waiters();
     }
 
-    /// Waits until `is_served` holds, for `timeout` at most. Returns whether it does.
+    /// Waits up to `timeout` for `is_served` to return `true`. Returns `false` on timeout.
     pub async fn wait_served(&self, timeout: Duration, is_served: impl Fn() -> bool) -> bool {
         let wait = async {
             loop {
@@ -435,14 +430,14 @@ impl ControllerHandle {
                 if is_served() {
                     return;
                 }
-                // Heartbeats tell what other brokers serve, and wake nothing here.
+                // Also poll, because leadership on other brokers is learned from heartbeats, which do not trigger a notification.
                 drop(tokio::time::timeout(LOOK_AGAIN_AFTER, served).await);
             }
         };
         tokio::time::timeout(timeout, wait).await.is_ok()
     }
 
-    /// The controller's own watermarks, for the admin port.
+    /// Returns the watermarks of the controller log, for the admin port.
     #[must_use]
     pub fn watermarks(&self) -> Watermarks {
         let state = self.group.log().state();
@@ -454,19 +449,19 @@ impl ControllerHandle {
         }
     }
 
-    /// Captures a checkpoint, and lets the log before it be purged.
+    /// Captures a checkpoint and purges the log up to it.
     pub async fn checkpoint(&self) {
         self.group.checkpoint().await;
         self.group.purge().await;
     }
 
-    /// Returns whether the Raft core of this broker's replica still runs.
+    /// Returns whether the Raft core of this broker's controller replica is still running.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         self.group.is_alive()
     }
 
-    /// Stops the group after a last checkpoint.
+    /// Captures a final checkpoint and stops the controller group.
     pub async fn stop(&self) {
         self.group.checkpoint().await;
         self.group.stop().await;
@@ -474,15 +469,15 @@ impl ControllerHandle {
 }
 
 async fn commit(group: &Group, term: Term, entry: Bytes) -> Changed {
-    // An append that finds no room would end the group, so room is reserved before Raft sees the entry. A full disk
-    // keeps some for these changes: one that deletes a topic or shortens its retention is what frees space.
+    // Reserve disk space before Raft sees the entry, because a failed append would stop the group. Metadata changes may use the reserve on a full disk, since deleting a topic or shortening its retention is how space gets freed.
     let room = u64::try_from(entry.len() + HEADER_BYTES).expect("a length fits");
     if reserve(group.log(), room, Purpose::Commands).await.is_err() {
         return Changed::Full;
     }
+
     let (tell, outcome) = tokio::sync::oneshot::channel();
     let done = move |result: Result<Proposed, ProposeError>| {
-        // The receiver is gone if the broker stops.
+        // The receiver is gone if the broker is stopping.
         let _ = tell.send(result);
     };
     group.propose(term, Command::Machine(entry), done).await;
@@ -495,7 +490,7 @@ async fn commit(group: &Group, term: Term, entry: Bytes) -> Changed {
 
 impl Topics for ControllerHandle {
     fn version(&self) -> u64 {
-        // Any entry that the controller applies may be about topics.
+        // Use the applied index as the version, because any controller entry may change topics.
         *self.wake.applied.borrow()
     }
 

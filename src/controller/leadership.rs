@@ -1,4 +1,4 @@
-//! Planned changes of leaders: transfers, and elections of preferred replicas.
+//! Planned leadership changes: leadership transfers and preferred leader elections.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use crate::ids::{BrokerId, PartitionId, ReplicaId};
 use crate::raft::{Group, Node};
 use crate::replica::{Replica, ReplicaSet};
 
-/// How many entries a replica may lack and still take over or get a vote.
+/// The maximum lag, in entries, at which a replica may still take over leadership or become a voter.
 pub const BEHIND_MAX: u64 = 64;
-/// Groups that are worked on at the same time.
+/// The maximum number of groups that are processed concurrently.
 pub const AT_ONCE: usize = 64;
-/// How long to wait until the next leader has caught up, and then until it leads.
+/// How long to wait for the transfer target to catch up, and then again for it to become the leader.
 const PATIENCE: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// How often the transfer is tried while the next leader catches up.
+/// How often a transfer is retried while the target catches up.
 const CATCH_UP_LOOK: Duration = Duration::from_millis(100);
 
-/// Asks another replica to lead, if one can. Returns whether one was asked. This broker then serves the group no more.
+/// Starts a leadership transfer to `to`, or to any eligible voter if `to` is `None`. Returns whether a transfer was started, in which case this broker stops serving the group.
 pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> bool {
     let members = group.members();
     let [voters] = members.voters.as_slice() else { return false };
@@ -35,19 +35,21 @@ pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> boo
     if to.is_none() && able.iter().any(has_space) {
         able.retain(has_space);
     }
+
     let spread = usize::try_from(group.id().partition.0).unwrap_or(0);
     let to = match to {
         Some(to) => able.contains(&to).then_some(to),
         None => able.get(spread % able.len().max(1)).copied(),
     };
     let Some(to) = to else { return false };
-    // The other brokers would elect no leader while this one claims the group.
+
+    // Withdraw the claim first, because the other brokers do not elect a leader while this broker claims the group.
     node.withdraw(group.id());
     group.transfer(to).await;
     true
 }
 
-/// Has the preferred replicas lead those partitions that this broker leads. Returns the outcomes in the same order.
+/// Transfers leadership of the given partitions from this broker to their preferred replicas. Returns the outcomes in the order of `partitions`.
 pub async fn elect_preferred(
     node: &Node,
     controller: &ControllerHandle,
@@ -66,6 +68,7 @@ pub async fn elect_preferred(
             None => Elected::NotNeeded,
         }
     };
+
     let distinct: BTreeSet<PartitionId> = partitions.iter().copied().collect();
     let outcomes = futures::stream::iter(distinct).map(|id| async move { (id, elect(id).await) });
     let outcomes: std::collections::BTreeMap<PartitionId, Elected> = outcomes.buffer_unordered(AT_ONCE).collect().await;
@@ -76,10 +79,10 @@ pub async fn elect_preferred(
 pub async fn elect_elsewhere(node: &Node, leader: BrokerId, partitions: &[PartitionId]) -> Vec<Elected> {
     let asked = match node.peers().link(leader) {
         Some(link) => calls::elect(&link, partitions).await.map_err(|error| error.to_string()),
-        None => Err("no address of it is known".to_owned()),
+        None => Err("the broker's address is unknown".to_owned()),
     };
     asked.unwrap_or_else(|error| {
-        tracing::warn!(leader = leader.0, error, "a broker could not be asked to hand leaderships over");
+        tracing::warn!(leader = leader.0, error, "failed to request leadership transfers from a broker");
         vec![Elected::Unavailable; partitions.len()]
     })
 }
@@ -91,10 +94,11 @@ async fn elect_one(node: &Node, replica: &Replica, preferred: ReplicaId) -> Elec
         if !node.is_alive(preferred.broker) || replica.term().is_none() || Instant::now() >= deadline {
             return Elected::Unavailable;
         }
-        // A replica that has just come back hears from a heartbeat what it has missed.
+        // A Raft heartbeat makes a replica that has just come back start catching up.
         replica.group().heartbeat().await;
         tokio::time::sleep(CATCH_UP_LOOK).await;
     }
+
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
         if node.leader(id).is_some_and(|(leader, _)| leader == preferred.broker) {

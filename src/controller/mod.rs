@@ -1,8 +1,8 @@
-//! The cluster's controller, as the rest of a broker uses it.
+//! The interface through which the rest of a broker uses the controller.
 //!
-//! - [`handle`]: reads of the cluster's state, and changes to it.
-//! - [`quorum`]: how the voters of the controller's group stand.
-//! - [`leadership`]: leaderships of partitions that are handed over on purpose.
+//! - [`handle`]: reads and changes cluster metadata.
+//! - [`quorum`]: reports the status of the controller quorum.
+//! - [`leadership`]: performs planned transfers of partition leadership.
 
 pub mod handle;
 pub mod leadership;

@@ -1,4 +1,4 @@
-//! The state of the controller's Raft group, as its leader knows it.
+//! The status of the controller quorum, as seen by its leader.
 
 use crate::cluster::calls;
 pub use crate::cluster::{Quorum, QuorumMember};
@@ -6,7 +6,7 @@ use crate::controller::handle::ControllerHandle;
 use crate::ids::{PartitionId, RaftIndex};
 
 impl ControllerHandle {
-    /// Returns the state of the controller's group, if this broker leads it.
+    /// Returns the quorum status if this broker is the controller leader.
     #[must_use]
     pub fn own_quorum(&self) -> Option<Quorum> {
         let term = self.group().term().filter(|_| self.leads())?;
@@ -27,7 +27,7 @@ impl ControllerHandle {
         Some(Quorum { leader: me.broker, term, high_watermark: end(self.applied()), members: listed })
     }
 
-    /// Asks the controller's leader for the state of its group. Returns `None` if none is known or it does not answer.
+    /// Fetches the quorum status from the controller leader. Returns `None` if no leader is known or the leader does not respond.
     pub async fn quorum(&self) -> Option<Quorum> {
         if let Some(own) = self.own_quorum() {
             return Some(own);
