@@ -1,4 +1,4 @@
-//! The coordinators of consumer groups, and how they forget offsets that are not needed any more.
+//! The consumer group coordinators and the expiration of their committed offsets.
 
 use super::runtime::Coordinators;
 use super::turn::{Turn, Work};
@@ -11,13 +11,13 @@ use crate::protocol::value::Text;
 /// The group coordinators on this broker.
 pub type GroupCoordinators = Coordinators<GroupShard>;
 
-/// What a request to a group coordinator has at hand.
+/// The context in which a group coordinator processes a request.
 pub type GroupTurn<'a> = Turn<'a, GroupShard>;
 
 impl GroupCoordinators {
-    /// Has every coordinator forget the offsets that are not needed any more; with `deleted`, only those of these
-    /// topics. `catch_up` waits until `topics` knows all topics that exist by then, and returns whether it does. If
-    /// not, nothing is forgotten: a topic that this broker has not heard of may be new.
+    /// Expires obsolete offsets on every coordinator. If `deleted` is set, only removes the offsets of those topics.
+    ///
+    /// `catch_up` must wait until `topics` knows all existing topics, and return whether it succeeded. If it fails, no offsets are removed, because a topic that is unknown to this broker may have just been created.
     pub async fn expire_offsets(
         &self,
         deleted: Option<Vec<Text>>,
@@ -31,6 +31,7 @@ impl GroupCoordinators {
         if !catch_up.await {
             return false;
         }
+
         for (id, term) in terms {
             for topic in deleted.iter().flatten() {
                 let forget = || {
@@ -52,8 +53,7 @@ impl GroupCoordinators {
         true
     }
 
-    /// Has a coordinator forget offsets, unless it has read its shard in another term. Returns where it stopped, if
-    /// early.
+    /// Runs one offset expiration step on a coordinator, unless its shard was reloaded in a different term. Returns the cursor to resume from if the step stopped early.
     async fn forget(
         &self,
         id: PartitionId,
@@ -61,8 +61,7 @@ impl GroupCoordinators {
         forget: impl FnOnce(&mut GroupTurn<'_>) -> ExpiryCursor + Send + 'static,
     ) -> ExpiryCursor {
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
-            // In this term, `topics` knows the topics of all offsets: earlier offsets came before the catch-up, and
-            // later ones were checked here. In another term, another broker may have accepted offsets of newer topics.
+            // Within this term, `topics` knows the topic of every offset: older offsets were committed before the catch-up, and newer ones were validated by this broker. After a term change, another broker may have accepted offsets for newer topics.
             let rest = if turn.term == term { forget(turn) } else { None };
             turn.out.answer(ticket, Answer::Expired(rest));
         });
@@ -70,7 +69,7 @@ impl GroupCoordinators {
             Ok(Answer::Expired(rest)) => rest,
             Ok(_) => None,
             Err(error) => {
-                tracing::debug!(partition = %id, %error, "old offsets could not be forgotten; it is tried again");
+                tracing::debug!(partition = %id, %error, "failed to expire offsets; will retry");
                 None
             }
         }

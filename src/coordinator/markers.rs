@@ -1,4 +1,4 @@
-//! Delivers the markers that transaction coordinators owe, and writes them into the partitions that this broker leads.
+//! Delivers the transaction coordinators' pending markers, and writes markers to the partitions that this broker leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,14 +18,15 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::marker::Marker;
 use crate::replica::{Replica, SubmitError, Waited};
 
-/// The first and the longest pause before markers are sent again.
+/// The initial backoff before markers are resent.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
+/// The maximum backoff before markers are resent.
 const AGAIN_AFTER_MAX: Duration = Duration::from_millis(250);
-/// After so long, the operator is told which partition a transaction waits for.
+/// After this delay, a warning is logged with the partition that is blocking the transaction.
 const WARN_AFTER: Duration = Duration::from_secs(30);
 
 impl Transactions {
-    /// Begins to coordinate a partition that this broker leads. Returns the coordinator's task.
+    /// Starts a transaction coordinator for a partition that this broker leads. Returns the coordinator's task.
     pub fn start(self: &Arc<Self>, replica: &Arc<Replica>) -> impl Future<Output = ()> + use<> {
         let this = Arc::clone(self);
         let debts = move |shard: &mut TransactionShard, term| {
@@ -40,40 +41,42 @@ impl Transactions {
         )
     }
 
-    /// Sends a marker until each partition has it or is deleted. Returns the work that completes the transaction.
+    /// Resends a marker until every partition has either written it or been deleted. Returns the work that completes the transaction.
     async fn deliver(self: Arc<Self>, Debt { id, marker, partitions }: Debt) -> Work<TransactionShard> {
         let by_name = |name: &str| self.setup.flaws.has(Flaw::MarkerByName).then(|| self.controller.topic_id(name))?;
         let mut left: Vec<_> = partitions
             .iter()
             .map(|(id, name)| PartitionId { topic: by_name(name).unwrap_or(id.topic), ..id })
             .collect();
+
         let (mut pause, mut warn_at) = (AGAIN_AFTER, Some(Instant::now() + WARN_AFTER));
         loop {
             left = self.send(marker, left).await;
-            // A topic that this broker has not heard of may be new.
+            // Catch up with the controller before treating a partition as deleted, because an unknown topic may have just been created.
             if !left.iter().all(|id| self.controller.has_partition(*id)) && self.controller.catch_up().await {
                 left.retain(|id| self.controller.has_partition(*id));
             }
             let Some(partition) = left.first() else { break };
             if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
-                tracing::warn!(transactional_id = ?id, %partition, "a transaction cannot end: a partition takes no marker; it is tried again");
+                tracing::warn!(transactional_id = ?id, %partition, "a transaction cannot complete because its marker cannot be written to a partition; will retry");
             }
             tokio::time::sleep(pause).await;
             pause = (2 * pause).min(AGAIN_AFTER_MAX);
         }
+
         Box::new(move |turn, ticket| {
             turn.shard.delivered(turn.now, &id, marker, turn.out);
             turn.out.answer(ticket, ErrorCode::NONE);
         })
     }
 
-    /// Sends a marker once to the leaders of partitions, wherever they are. Returns the partitions that may lack it.
+    /// Makes one attempt to send a marker to the leaders of the given partitions. Returns the partitions where the write was not confirmed.
     async fn send(&self, marker: Marker, partitions: Vec<PartitionId>) -> Vec<PartitionId> {
         let _turn = self.deliveries.acquire().await;
         self.send_by(marker, partitions, true).await
     }
 
-    /// With `may_relay`, a leader that this broker does not hear is sent the marker by way of one that it hears.
+    /// Sends a marker to each partition's leader. With `may_relay`, a marker for an unreachable leader is relayed through a reachable broker.
     pub(super) async fn send_by(
         &self,
         marker: Marker,
@@ -104,9 +107,9 @@ impl Transactions {
         }
     }
 
-    /// Writes a marker into partitions that this broker leads. Returns those that may lack it.
+    /// Writes a marker to partitions that this broker leads. Returns the partitions where the write was not confirmed.
     pub(super) async fn write_here(&self, marker: Marker, partitions: &[PartitionId]) -> Vec<PartitionId> {
-        // Less than the caller's patience, so that one slow partition does not have all get the marker again.
+        // Time out before the caller's RPC does, so that one slow partition does not cause the marker to be resent to all of them.
         let write = |id: PartitionId| async move {
             (timeout(PATIENCE / 2, self.write_one(marker, id)).await != Ok(true)).then_some(id)
         };
@@ -126,21 +129,22 @@ impl Transactions {
                 .await
                 .is_ok();
         }
+
         marker.number.take_if(|_| self.setup.flaws.has(Flaw::MarkerWithoutNumber));
-        // A refusal rests on committed entries: the partition has this marker, or something later of the producer.
+        // A rejection counts as success, because it is based on committed entries: the partition already has this marker or a later entry from the producer.
         matches!(self.append_marker(&replica, Admission::Marker(marker)).await, Ok(()) | Err(SubmitError::Refused(_)))
     }
 
-    /// Appends the marker that `admission` holds, and waits until it is committed.
+    /// Appends the marker contained in `admission` and waits until it is committed.
     ///
     /// # Errors
-    /// As for any batch.
+    /// Fails if this replica is not the leader, the disk is full, the marker is rejected, or the outcome is unknown.
     ///
     /// # Panics
-    /// If it holds none.
+    /// Panics if `admission` does not contain a marker.
     pub async fn append_marker(&self, replica: &Arc<Replica>, admission: Admission) -> Result<(), SubmitError> {
-        let batch = admission.marker().expect("the caller has a marker").encode(self.clock.now());
-        let header = BatchHeader::parse(&batch).expect("it was just built");
+        let batch = admission.marker().expect("the admission must contain a marker").encode(self.clock.now());
+        let header = BatchHeader::parse(&batch).expect("a newly built batch has a valid header");
         match replica.append_as(batch, header, admission).await.outcome(None).await {
             Waited::Outcome(outcome) => outcome.map(drop),
             Waited::CutOff | Waited::TimeUp => Err(SubmitError::Unknown),

@@ -1,9 +1,9 @@
-//! Coordinators: the state machines that the leaders of some partitions run for clients, such as consumer groups.
+//! The group and transaction coordinators, which run on the leaders of the internal topics' partitions.
 //!
-//! - [`runtime`]: the task that leads one of them: it decides in turns, commits, and answers. All kinds share it.
-//! - `request_queue`: how requests reach that task.
-//! - [`groups`]: the coordinators of consumer groups.
-//! - [`Transactions`]: the coordinators of transactions; `markers` and `peer_calls` reach partitions and other brokers.
+//! - [`runtime`]: the task that runs a coordinator of either kind. It processes requests in rounds, commits the resulting records, and responds.
+//! - `request_queue`: the queue that feeds requests to that task.
+//! - [`groups`]: the consumer group coordinators.
+//! - [`Transactions`]: the transaction coordinators. `markers` delivers their markers to partitions, and `peer_calls` handles their RPCs from other brokers.
 
 pub mod groups;
 mod markers;

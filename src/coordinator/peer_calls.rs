@@ -1,4 +1,4 @@
-//! Answers what other brokers ask about transactions. A call is passed on once at most.
+//! Handles transaction RPCs from other brokers. A request is forwarded at most once.
 
 use super::transactions::Transactions;
 use crate::cluster::transaction_calls::{Joined, TransactionHandler};

@@ -1,8 +1,6 @@
-//! Requests that wait for a coordinator's turn.
+//! The queue of requests waiting for a coordinator's next round.
 //!
-//! Clients have the [`RequestQueue`], and the coordinator's task has its other end, the [`RequestReceiver`]. However
-//! and whenever that task ends, each accepted request is answered or sent away, which tells the client to retry. No
-//! request is accepted after that.
+//! Request handlers hold the [`RequestQueue`], and the coordinator's task holds the [`RequestReceiver`]. No matter how or when the task ends, every accepted request either gets a response or is dropped, which makes the client retry. The queue accepts no requests after the task has ended.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,14 +12,14 @@ use super::turn::Work;
 use crate::machine::shard::Shard;
 use crate::sync::Mutex;
 
-/// A request. When it is dropped, the client is told to retry.
+/// A queued request. Dropping it returns a retriable error to the client.
 pub(super) struct Request<S: Shard> {
     pub(super) work: Work<S>,
-    /// Whether the work reads committed state, so that no undecided work of its own turn may come before it.
+    /// Whether the request reads committed state, and therefore must not run after uncommitted changes in the same round.
     pub(super) alone: bool,
     pub(super) tell: oneshot::Sender<S::Answer>,
     came: Instant,
-    /// Whether it has no client, which would send it again.
+    /// Whether this is an internal report, which has no client to retry it.
     is_report: bool,
 }
 
@@ -30,8 +28,7 @@ struct Waiting<S: Shard> {
     is_closed: bool,
 }
 
-/// See the module's documentation. Requests are not limited: clients that wait for room would take as much memory, and
-/// the time at which they came would not be known here.
+/// The sending side of a coordinator's request queue. The queue is unbounded, because requests blocked on a full queue would use just as much memory and their arrival times would be unknown to the coordinator.
 pub(super) struct RequestQueue<S: Shard> {
     waiting: Mutex<Waiting<S>>,
     came: Notify,
@@ -43,12 +40,12 @@ impl<S: Shard> RequestQueue<S> {
         Arc::new(Self { waiting: Mutex::new(waiting), came: Notify::new() })
     }
 
-    /// Accepts a request, unless the coordinator has ended.
+    /// Enqueues a request. Returns `None` if the coordinator has stopped.
     pub(super) fn ask(&self, work: Work<S>, alone: bool) -> Option<oneshot::Receiver<S::Answer>> {
         self.push(work, alone, false)
     }
 
-    /// Accepts work that is not sent away: the shard may outlive a doubt about its lease, and must still hear of it.
+    /// Enqueues an internal report. Unlike client requests, reports are kept while the lease is uncertain, because the shard may stay loaded and still needs them.
     pub(super) fn report(&self, work: Work<S>) {
         self.push(work, false, true);
     }
@@ -60,14 +57,14 @@ impl<S: Shard> RequestQueue<S> {
             if waiting.is_closed {
                 return None;
             }
-            // Under the lock, so that the requests stand in the order in which they came.
+            // Take the timestamp under the lock, so that the queue is ordered by arrival time.
             waiting.requests.push_back(Request { work, alone, tell, came: Instant::now(), is_report });
         }
         self.came.notify_one();
         Some(answer)
     }
 
-    /// Accepts no more requests, and sends away those that wait.
+    /// Closes the queue and drops all pending requests.
     pub(super) fn close(&self) {
         let requests = {
             let mut waiting = self.waiting.lock();
@@ -75,7 +72,7 @@ impl<S: Shard> RequestQueue<S> {
             std::mem::take(&mut waiting.requests)
         };
         self.came.notify_one();
-        // Not under the lock: this wakes the clients.
+        // Drop the requests outside the lock, because dropping them wakes the clients.
         drop(requests);
     }
 
@@ -93,7 +90,7 @@ impl<S: Shard> RequestQueue<S> {
     }
 }
 
-/// The coordinator's end of an [`RequestQueue`].
+/// The coordinator's end of a [`RequestQueue`].
 pub(super) struct RequestReceiver<S: Shard>(Arc<RequestQueue<S>>);
 
 impl<S: Shard> RequestReceiver<S> {
@@ -101,34 +98,34 @@ impl<S: Shard> RequestReceiver<S> {
         Self(queue)
     }
 
-    /// Takes the request that has waited longest, if it is due.
+    /// Removes and returns the oldest request if it satisfies `is_due`.
     pub(super) fn next_if(&self, is_due: impl FnOnce(&Request<S>) -> bool) -> Option<Request<S>> {
         self.0.waiting.lock().requests.pop_front_if(|next| is_due(next))
     }
 
-    /// Returns since when the oldest request has waited, if there is one.
+    /// Returns the arrival time of the oldest pending request, if any.
     pub(super) fn oldest(&self) -> Option<Instant> {
         self.0.waiting.lock().requests.front().map(|request| request.came)
     }
 
-    /// Waits until there is a request, or there will be none any more.
+    /// Waits until a request is pending or the queue is closed.
     pub(super) async fn wait(&self) {
         while !self.is_closed() && self.oldest().is_none() {
             self.0.came.notified().await;
         }
     }
 
-    /// The other end.
+    /// Returns the sending side of the queue.
     pub(super) fn queue(&self) -> Arc<RequestQueue<S>> {
         Arc::clone(&self.0)
     }
 
-    /// As [`Self::send_away`], while the shard stays: it keeps its reports.
+    /// Like [`Self::send_away`], but keeps the internal reports. Use this when the shard stays loaded.
     pub(super) fn send_clients_away(&self) {
         self.0.send_clients_away();
     }
 
-    /// Tells the clients that wait to retry, here or at another broker. The shard is read again, and needs no reports.
+    /// Drops all pending requests, so that clients retry on this or another broker. Internal reports are dropped too, because the shard is about to be reloaded.
     pub(super) fn send_away(&self) {
         self.0.send_away();
     }

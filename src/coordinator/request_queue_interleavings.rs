@@ -1,5 +1,4 @@
-//! Clients that ask a coordinator which stops, is cut off and is replaced, under a scheduler that explores
-//! interleavings. Each accepted request is answered or sent away, and is decided on at most once.
+//! Tests requests under thread interleavings while a coordinator stops, loses its lease or is replaced. Every accepted request must get a response or be dropped, and must be processed at most once.
 
 #![allow(clippy::unwrap_used)]
 
@@ -23,13 +22,13 @@ const CLIENTS: usize = 2;
 /// How a coordinator's task ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ends {
-    /// It sees that it is to stop.
+    /// The task exits when it sees that the queue is closed.
     WhenStopped,
-    /// In the middle of its second turn, as by a panic, or when the broker drops it.
+    /// The task exits during its second round, as if it panicked or the broker dropped it.
     InATurn,
 }
 
-/// Runs a coordinator's task. It is cut off in its first turn, whose commit never ends.
+/// Runs a fake coordinator task. Its first round never commits, as if the leader were partitioned from its followers.
 async fn coordinate(receiver: RequestReceiver<GroupShard>, ends: Ends, heard: &AtomicUsize) {
     let mut waiting = BTreeMap::new();
     for turn in 0.. {
@@ -64,7 +63,7 @@ fn requests_are_answered_or_sent_away(ends: Ends) {
         };
         let ask = |_| {
             let coordinators = Arc::clone(&coordinators);
-            // A client that waits for ever is a deadlock, which the scheduler reports.
+            // If a client waits forever, the scheduler reports a deadlock.
             thread::spawn(move || {
                 let ask = || block_on(coordinators.ask(ID, false, Box::new(|_, _| ())));
                 [ask(), ask()]

@@ -1,9 +1,6 @@
-//! The coordinators of one kind on this broker: the task of each partition that they lead, and how requests get to it.
+//! Runs one coordinator task for each coordinator partition that this broker leads, and routes requests to these tasks.
 //!
-//! The task works in turns. It decides on the requests that wait, commits the records of that turn as one batch, and
-//! answers when they are applied. The next requests gather meanwhile, so a turn costs one sync however many it has. If
-//! the batch is not committed, all decisions of its turn are void. The shard is then read again from committed records,
-//! and the clients are told to retry.
+//! A task works in rounds (see [`Turn`]). In each round it processes the pending requests, commits the resulting records as one batch, and responds once they are applied. New requests accumulate in the meantime, so a round costs one sync regardless of how many requests it has. If the batch fails to commit, the whole round is discarded: the shard is reloaded from the committed records, and the clients get a retriable error.
 
 use std::collections::{BTreeMap, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -30,27 +27,27 @@ use crate::raft::reserve::Purpose;
 use crate::replica::{Replica, Waited};
 use crate::sync::{Mutex, RwLock, end_broker_on_panic};
 
-/// Records that are read in one step. No entry can be applied meanwhile.
+/// The number of records loaded per step. No entry can be applied while a step is running.
 const RECORDS_PER_STEP: usize = 2_000;
 const REQUESTS_PER_TURN: usize = 1024;
-/// The pause between a commit that failed and the next one.
+/// The backoff after a failed commit.
 const REST_AFTER_FAILURE: Duration = Duration::from_millis(200);
-/// The longest pause of a coordinator that meets a bug whenever it reads its records.
+/// The maximum backoff of a coordinator that panics every time it loads its records.
 const REST_MAX: Duration = Duration::from_secs(60);
-/// The pause between two checks of a lease that is in doubt.
+/// The polling interval while waiting for an uncertain lease.
 const LEASE_PAUSE: Duration = Duration::from_millis(20);
-/// A turn takes no more requests when its records take so many bytes.
+/// A round accepts no more requests once its records reach this size.
 const TURN_BYTES_MAX: usize = 4 << 20;
-/// The most bytes of a batch, unless one record alone is larger: a segment must hold it.
+/// The maximum size of a batch, so that it fits in a segment. A single record may exceed this limit.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
-/// Why a coordinator gives no answer.
+/// The reason why a coordinator did not respond to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoAnswer {
-    /// This broker does not coordinate the partition.
-    #[error("this broker does not coordinate that partition")]
+    /// This broker is not the coordinator for the partition.
+    #[error("this broker is not the coordinator for the partition")]
     NotHere,
-    /// The coordinator could not commit, or does not know whether it has.
+    /// The coordinator failed to commit, or the outcome of the commit is unknown.
     #[error("the coordinator could not commit")]
     NotCommitted,
 }
@@ -64,58 +61,56 @@ impl From<NoAnswer> for ErrorCode {
     }
 }
 
-/// What a simulation puts between the coordinators and what they load and commit: failures, and bugs that its checks
-/// must catch. The broker that ships has none.
+/// A hook that lets the simulation inject failures and planted bugs into a coordinator's loads and commits. Not used in production.
 pub trait Tamper<S: Shard>: Send + Sync + 'static {
-    /// Returns the records from which a partition's shard is read, if not from those that are committed.
+    /// Returns the records to load a partition's shard from, or `None` to use the committed records.
     fn loads(&self, _id: PartitionId, _committed: &LastValues) -> Option<LastValues> {
         None
     }
 
-    /// Changes what a turn commits and answers. The returned answers are sent before anything is committed.
+    /// Modifies a round's records and responses. The returned responses are sent before anything is committed.
     fn decided(&self, _out: &mut Effects<S::Answer>) -> Vec<(Ticket, S::Answer)> {
         Vec::new()
     }
 
-    /// Whether a turn is refused before it is proposed, as on a full disk.
+    /// Returns whether to fail a round before it is proposed, as a full disk would.
     fn refuses(&self) -> bool {
         false
     }
 }
 
-/// Returns what a shard newly owes to other partitions, once all that it has decided is committed. Each future delivers
-/// one debt beside the turns, and ends with the work that tells the shard. They are dropped when the shard is.
+/// Returns one future for each new delivery that a shard must make to other partitions. Called only when all of the shard's changes are committed. The futures run concurrently with the coordinator's rounds, and each resolves to the work that reports its completion to the shard. They are dropped along with the shard.
 pub type Debts<S> = Box<dyn Fn(&mut S, Term) -> Vec<BoxFuture<'static, Work<S>>> + Send + Sync>;
 
 /// The coordinators of one kind on this broker, by partition.
 pub struct Coordinators<S: Shard> {
     queues: RwLock<BTreeMap<PartitionId, Arc<RequestQueue<S>>>>,
-    /// Held by a partition's task. The next task reads its shard only when this one and its proposals have ended.
+    /// A lock per partition, held by its coordinator task. A new task only loads the shard after the previous task and its proposals have finished.
     turns: Mutex<HashMap<PartitionId, Arc<tokio::sync::Mutex<()>>>>,
     tamper: Option<Arc<dyn Tamper<S>>>,
 }
 
 impl<S: Shard> Coordinators<S> {
-    /// Creates an empty set of coordinators. Only a simulation puts something between them and their logs.
+    /// Creates an empty set of coordinators. `tamper` is only set in simulations.
     #[must_use]
     pub fn new(tamper: Option<Arc<dyn Tamper<S>>>) -> Self {
         Self { queues: RwLock::default(), turns: Mutex::default(), tamper }
     }
 
-    /// Has a partition's coordinator do the work, and waits for the answer. With `alone`, all before it is committed.
+    /// Runs `work` on a partition's coordinator and waits for the response. If `alone` is set, all earlier changes are committed before `work` runs.
     ///
     /// # Errors
-    /// If there is none, or if it stops or cannot commit.
+    /// Fails if the coordinator is not on this broker, stops, or cannot commit.
     pub async fn ask(&self, id: PartitionId, alone: bool, work: Work<S>) -> Result<S::Answer, NoAnswer> {
         let queue = self.queues.read().get(&id).cloned();
         let answer = queue.and_then(|queue| queue.ask(work, alone)).ok_or(NoAnswer::NotHere)?;
         answer.await.map_err(|_| NoAnswer::NotCommitted)
     }
 
-    /// Has a partition's coordinator look at its shard. Returns what it saw, once that is committed.
+    /// Runs `look` on a partition's coordinator, and returns its result once the state that it observed is committed.
     ///
     /// # Errors
-    /// As for [`Coordinators::ask`].
+    /// Fails if the coordinator is not on this broker, stops, or cannot commit.
     pub async fn inspect<T: Send + 'static>(
         &self,
         id: PartitionId,
@@ -126,7 +121,7 @@ impl<S: Shard> Coordinators<S> {
     {
         let (tell, seen) = oneshot::channel();
         let work: Work<S> = Box::new(move |turn, ticket| {
-            // The receiver is gone if the caller is.
+            // The receiver is gone if the caller was canceled.
             let _ = tell.send(look(turn));
             turn.out.answer(ticket, ErrorCode::NONE);
         });
@@ -134,7 +129,7 @@ impl<S: Shard> Coordinators<S> {
         seen.await.map_err(|_| NoAnswer::NotCommitted)
     }
 
-    /// Has requests for a partition go to a new receiver from now on.
+    /// Creates a new request queue for a partition and closes the previous one.
     pub(super) fn open(&self, id: PartitionId) -> RequestReceiver<S> {
         let queue = RequestQueue::new();
         let before = self.queues.write().insert(id, Arc::clone(&queue));
@@ -142,7 +137,7 @@ impl<S: Shard> Coordinators<S> {
         RequestReceiver::new(queue)
     }
 
-    /// Begins to coordinate a partition that this broker leads. Returns the coordinator's task.
+    /// Starts a coordinator for a partition that this broker leads. Returns the coordinator's task.
     pub fn start(
         &self,
         replica: &Arc<Replica>,
@@ -170,30 +165,30 @@ impl<S: Shard> Coordinators<S> {
         }
     }
 
-    /// The partitions that are coordinated here, in order.
+    /// Returns the partitions that this broker coordinates, in order.
     #[must_use]
     pub fn ids(&self) -> Vec<PartitionId> {
         self.queues.read().keys().copied().collect()
     }
 
-    /// Ends all coordinators. Clients that wait are told to look for another one.
+    /// Stops all coordinators. Pending requests fail with an error that makes clients look up the coordinator again.
     pub fn stop_all(&self) {
         let queues = std::mem::take(&mut *self.queues.write());
         queues.values().for_each(|queue| queue.close());
     }
 
-    /// Ends a partition's coordinator.
+    /// Stops a partition's coordinator.
     pub fn stop(&self, id: PartitionId) {
         let queue = self.queues.write().remove(&id);
         queue.into_iter().for_each(|queue| queue.close());
     }
 }
 
-/// Why a shard could not be read.
+/// An error loading a shard.
 enum NotRead {
     /// The coordinator or the broker has stopped.
     Over,
-    /// The thread that read it has panicked.
+    /// The thread that was loading the shard panicked.
     Bug,
 }
 
@@ -205,18 +200,18 @@ struct Task<S: Shard> {
     debts: Option<Debts<S>>,
     tamper: Option<Arc<dyn Tamper<S>>>,
     began: Instant,
-    /// The term in which the shard was read.
+    /// The term in which the shard was loaded.
     term: Term,
     next_ticket: u64,
 }
 
-/// Clients that wait for the outcome of their requests.
+/// The response channels of the requests that are in progress, by ticket.
 type Waiting<A> = BTreeMap<Ticket, oneshot::Sender<A>>;
 
 fn tell<A>(waiting: &mut Waiting<A>, answers: Vec<(Ticket, A)>) {
     for (ticket, answer) in answers {
         if let Some(tell) = waiting.remove(&ticket) {
-            // The receiver is gone if the client's connection is.
+            // The receiver is gone if the client has disconnected.
             let _ = tell.send(answer);
         }
     }
@@ -226,15 +221,14 @@ impl<S: Shard> Task<S> {
     async fn run(mut self, receiver: RequestReceiver<S>) {
         let mut waiting = Waiting::new();
         loop {
-            // Clients whose requests were not committed are told to retry.
+            // Dropping the senders makes clients retry the requests that were not committed.
             waiting.clear();
             if receiver.is_closed() {
                 return;
             }
             let Some(replica) = self.replica.upgrade() else { return };
             let Some(term) = replica.term() else {
-                // While the lease is in doubt, clients are told to retry. The queue gets closed if another broker
-                // leads.
+                // Make clients retry while the lease is uncertain. The queue is closed if another broker takes over.
                 drop(replica);
                 receiver.send_away();
                 tokio::time::sleep(LEASE_PAUSE).await;
@@ -252,10 +246,10 @@ impl<S: Shard> Task<S> {
                 if !self.wait(&receiver, shard.next_deadline()).await {
                     return;
                 }
-                // If the lease was lost, another broker may have decided something else since.
+                // If the lease was lost, another broker may have changed the state since.
                 let Some(replica) = self.replica.upgrade() else { return };
                 if replica.term() != Some(term) {
-                    // The lease may come back without notice. If another broker leads, the queue gets closed.
+                    // The lease may return without a notification. The queue is closed if another broker takes over.
                     receiver.send_away();
                     break;
                 }
@@ -267,25 +261,24 @@ impl<S: Shard> Task<S> {
                     }
                 };
                 if catch_unwind(AssertUnwindSafe(decide)).is_err() {
-                    // A bug that one request meets must not end one broker after the other. The turn is void: no client
-                    // has heard of it.
-                    tracing::error!(partition = %replica.id(), "a coordinator met a bug in a request (see the panic above): this turn is void, and it reads its records again");
+                    // Catch the panic so that one request cannot crash every broker in turn. Discarding the round is safe because no client has seen its results.
+                    tracing::error!(partition = %replica.id(), "a coordinator panicked while handling a request (see the panic above); discarding uncommitted changes and reloading its state");
                     tokio::time::sleep(REST_AFTER_FAILURE).await;
                     break;
                 }
                 let records = std::mem::take(&mut out.records);
                 if records.is_empty() && replica.term() != Some(term) {
-                    // Another broker may have committed something since the turn began. These answers would hide it.
+                    // Another broker may have committed changes since the round began, so the responses may be stale.
                     break;
                 }
                 let purpose = if out.may_use_reserve { Purpose::Commands } else { Purpose::Records };
                 if !records.is_empty() && !self.commit(&replica, records, purpose, &mut waiting, &receiver).await {
-                    // What keeps it from committing, such as a full disk, does not pass at once.
+                    // Back off, because causes such as a full disk do not clear immediately.
                     tokio::time::sleep(REST_AFTER_FAILURE).await;
                     break;
                 }
                 tell(&mut waiting, out.answers);
-                // Clients cannot be heard at a closed receiver, so their silence must not count.
+                // A closed queue receives no heartbeats, so exit before sessions are wrongly expired.
                 if receiver.is_closed() {
                     return;
                 }
@@ -293,19 +286,18 @@ impl<S: Shard> Task<S> {
         }
     }
 
-    /// Begins to deliver what the shard newly owes.
+    /// Starts the shard's new deliveries to other partitions.
     fn deliver(&self, shard: &mut S, receiver: &RequestReceiver<S>, deliveries: &mut JoinSet<()>) {
         let Some(debts) = &self.debts else { return };
         while deliveries.try_join_next().is_some() {}
         for delivery in debts(shard, self.term) {
             let queue = receiver.queue();
             deliveries
-                .spawn(end_broker_on_panic("a coordinator's delivery", async move { queue.report(delivery.await) }));
+                .spawn(end_broker_on_panic("a coordinator's delivery task", async move { queue.report(delivery.await) }));
         }
     }
 
-    /// Returns whether the shard that was just read is still that of this term. Waits while the lease is in doubt: to
-    /// read it again might take as long as the lease lasts.
+    /// Returns whether this replica is still the leader in the term in which the shard was loaded. While the lease is uncertain, this waits instead of reloading, because a reload could take longer than a lease lasts.
     async fn is_still_led(&mut self, receiver: &RequestReceiver<S>) -> bool {
         while !receiver.is_closed() {
             let Some(replica) = self.replica.upgrade() else { break };
@@ -315,7 +307,7 @@ impl<S: Shard> Task<S> {
             drop(replica);
             receiver.send_away();
             tokio::time::sleep(LEASE_PAUSE).await;
-            // All timeouts begin anew once clients can be heard again.
+            // Restart all timeouts, because clients could not reach the coordinator while the lease was uncertain.
             self.began = Instant::now();
         }
         false
@@ -329,14 +321,13 @@ impl<S: Shard> Task<S> {
         Moment(u64::try_from(at.duration_since(self.began).as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Returns until when all requests are decided. Silence counts only up to then: a later heartbeat may still wait.
+    /// Returns the time up to which all requests have been processed. Sessions are only expired up to that time, because a later heartbeat may still be in the queue.
     fn heard_until(&self, receiver: &RequestReceiver<S>, now: Now) -> Moment {
         let before = |at| Moment(self.moment(at).0.saturating_sub(1));
         receiver.oldest().map_or(now.moment, |at| before(at).min(now.moment))
     }
 
-    /// Reads the shard. A bug in that must not end one broker after the other. So it is tried again with growing
-    /// pauses, and the partition has no coordinator meanwhile.
+    /// Loads the shard, retrying with exponential backoff after a panic so that the bug does not crash every broker in turn. The partition has no coordinator until the load succeeds.
     async fn load(&mut self, receiver: &RequestReceiver<S>) -> Option<S> {
         let mut rest = REST_AFTER_FAILURE;
         loop {
@@ -345,8 +336,9 @@ impl<S: Shard> Task<S> {
                 Err(NotRead::Over) => return None,
                 Err(NotRead::Bug) => {}
             }
+
             let partition = self.replica.upgrade()?.id();
-            tracing::error!(%partition, again_after = ?rest, "a coordinator met a bug while it read its records (see the panic above)");
+            tracing::error!(%partition, again_after = ?rest, "a coordinator panicked while loading its state (see the panic above)");
             let until = Instant::now() + rest;
             while timeout_at(until, receiver.wait()).await.is_ok() {
                 if receiver.is_closed() {
@@ -358,8 +350,7 @@ impl<S: Shard> Task<S> {
         }
     }
 
-    /// Reads the shard, in steps on the disk's threads. There may be millions of records, and neither the runtime nor
-    /// the applier can wait for all of them. Timeouts begin when all are read.
+    /// Makes one attempt to load the shard, in steps on the disk's thread pool. There may be millions of records, so loading them in one go would block the runtime or the applier for too long. Timeouts start once loading is complete.
     async fn read(&mut self, receiver: &RequestReceiver<S>) -> Result<S, NotRead> {
         let (id, instead) = {
             let replica = self.replica.upgrade().ok_or(NotRead::Over)?;
@@ -368,6 +359,7 @@ impl<S: Shard> Task<S> {
             };
             (replica.id(), self.tamper.as_ref().and_then(loads))
         };
+
         let mut loading = S::Loading::new(Now { moment: Moment(0), wall: self.clock.now() });
         let mut is_done = false;
         while !is_done {
@@ -378,17 +370,18 @@ impl<S: Shard> Task<S> {
             (loading, is_done) = self
                 .on_disk(move || {
                     let machine = replica.machine().lock();
-                    let values = instead.as_deref().or(machine.values()).expect("it was opened as a coordinator");
+                    let values = instead.as_deref().or(machine.values()).expect("the replica was opened as a coordinator partition");
                     let goes_on = loading.go_on(values, RECORDS_PER_STEP);
                     drop(machine);
                     (loading, !goes_on)
                 })
                 .await?;
         }
+
         let setup = self.setup.clone();
         let (shard, unreadable) = self.on_disk(move || S::new(loading, setup)).await?;
         for what in unreadable {
-            tracing::error!(partition = %id, what, "a coordinator cannot read something that is stored");
+            tracing::error!(partition = %id, what, "a coordinator failed to decode stored state");
         }
         self.began = Instant::now();
         Ok(shard)
@@ -402,7 +395,7 @@ impl<S: Shard> Task<S> {
 
     /// Waits for requests, or for the next deadline. Returns `false` if the coordinator was stopped.
     async fn wait(&self, receiver: &RequestReceiver<S>, deadline: Option<Moment>) -> bool {
-        // Requests may never stop coming, and other tasks need their turn.
+        // Yield periodically, so that a constant stream of requests cannot starve other tasks.
         tokio::task::coop::consume_budget().await;
         let at = deadline.map(|at| self.began + Duration::from_millis(at.0));
         let wait = async {
@@ -419,7 +412,7 @@ impl<S: Shard> Task<S> {
         !receiver.is_closed()
     }
 
-    /// Decides on the requests of a turn: on all, or on those before one that has to be `alone`.
+    /// Processes one round of pending requests. The round ends early at a request that must run `alone`.
     fn decide(
         &mut self,
         replica: &Replica,
@@ -429,7 +422,7 @@ impl<S: Shard> Task<S> {
         out: &mut Effects<S::Answer>,
     ) {
         let machine = replica.machine().lock();
-        let committed = machine.values().expect("a coordinator was loaded from them");
+        let committed = machine.values().expect("the shard was loaded from these values");
         self.take_turn(committed, shard, receiver, waiting, out);
     }
 
@@ -455,11 +448,12 @@ impl<S: Shard> Task<S> {
             (request.work)(&mut Turn { shard, committed, now, term: self.term, out }, ticket);
             bytes += out.records[before..].iter().map(Record::bytes).sum::<usize>();
         }
+
         shard.expire(now, self.heard_until(receiver, now), out);
         shard.end_turn(out);
     }
 
-    /// Commits the records of a turn, as one batch unless they are too large. Those that delete a large group may be.
+    /// Commits a round's records as one batch, or as several if they are too large, which can happen when a large group is deleted.
     async fn commit(
         &self,
         replica: &Arc<Replica>,
@@ -501,21 +495,22 @@ impl<S: Shard> Task<S> {
             builder.push(&NewRecord { timestamp, key: Some(key), value: value.as_deref(), headers: &[] });
         }
         let batch = builder.build();
-        let header = BatchHeader::parse(&batch).expect("it was just built");
+        let header = BatchHeader::parse(&batch).expect("a newly built batch has a valid header");
+
         let mut appended = replica.append_for(batch, header, Admission::Unverified, purpose).await;
         let outcome = loop {
             match appended.outcome(None).await {
                 Waited::Outcome(outcome) => break outcome,
-                // Nothing else is decided before the outcome is known. A leader that is cut off may learn it late, so
-                // its clients are told to look for another coordinator.
+                // No further request is processed until the outcome is known, which can take long on a partitioned leader. Fail the pending requests so that clients look up the coordinator again.
                 Waited::CutOff | Waited::TimeUp => {
                     waiting.clear();
                     receiver.send_clients_away();
                 }
             }
         };
+
         let committed = outcome.inspect_err(|error| {
-            tracing::warn!(partition = %replica.id(), %error, "a coordinator could not commit; it reads its records again");
+            tracing::warn!(partition = %replica.id(), %error, "a coordinator failed to commit; reloading its state");
         });
         committed.is_ok()
     }

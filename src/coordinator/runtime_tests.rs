@@ -1,4 +1,4 @@
-//! Coordinators without a partition.
+//! Tests the coordinator runtime outside of a broker.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -51,7 +51,7 @@ async fn no_offset_is_forgotten_by_a_broker_that_may_not_know_its_topic() {
     let id = PartitionId { topic: TopicId([9; 16]), partition: PartitionIndex(0) };
     let coordinators = GroupCoordinators::new(None);
     let receiver = coordinators.open(id);
-    // A coordinator that has read its groups in term 2, and says so.
+    // A fake coordinator that loaded its groups in term 2.
     let answers = async {
         let (mut asked, values) = (0, LastValues::default());
         let mut groups = GroupShard::load(&values, Limits::default(), NOW, Arc::new(NoTopics)).0;
@@ -69,12 +69,12 @@ async fn no_offset_is_forgotten_by_a_broker_that_may_not_know_its_topic() {
     };
     let expiry = async {
         let ready = std::future::ready;
-        assert!(!coordinators.expire_offsets(None, ready(false), |_| panic!("it was not caught up")).await);
+        assert!(!coordinators.expire_offsets(None, ready(false), |_| panic!("topics must not be looked up after a failed catch-up")).await);
         assert!(coordinators.expire_offsets(None, ready(true), |_| None).await);
         coordinators.stop(id);
     };
     let (asked, ()) = futures::join!(answers, expiry);
-    assert_eq!(asked, 3, "its term twice, and once to forget");
+    assert_eq!(asked, 3, "expected two term queries and one expiration request");
 }
 
 #[tokio::test]
@@ -84,14 +84,14 @@ async fn whoever_waits_does_not_keep_a_stopped_coordinator_going() {
     let receiver = coordinators.open(id);
     let mut asked = Box::pin(coordinators.ask(id, false, Box::new(|_, _| ())));
     assert_eq!(asked.as_mut().now_or_never(), None);
-    let request = receiver.next_if(|_| true).expect("it was asked");
+    let request = receiver.next_if(|_| true).expect("a request was queued");
     coordinators.stop(id);
-    assert!(receiver.is_closed(), "its successor is asked from now on");
+    assert!(receiver.is_closed(), "stopping the coordinator should close its queue");
     drop(request);
     assert_eq!(asked.await, Err(NoAnswer::NotCommitted));
 }
 
-/// The task of a coordinator whose partition is not there.
+/// Creates a coordinator task that has no replica.
 fn task() -> Task<GroupShard> {
     Task {
         replica: Weak::new(),
@@ -141,7 +141,7 @@ async fn nobody_is_taken_for_dead_while_a_sign_of_life_waits() {
         shard.sizes().map(|(_, members)| members).sum::<usize>()
     };
     tokio::time::advance(Duration::from_secs(9)).await;
-    // Each request fills a turn.
+    // Each request is large enough to fill a round.
     for number in 0..40_u8 {
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
             let value = Some(vec![0; TURN_BYTES_MAX].into());
@@ -158,11 +158,11 @@ async fn nobody_is_taken_for_dead_while_a_sign_of_life_waits() {
     assert_eq!(beat.as_mut().now_or_never(), None);
     tokio::time::advance(Duration::from_secs(5)).await;
     for number in 0..40 {
-        assert_eq!(turn(&receiver), 1, "it was taken for dead in turn {number}");
+        assert_eq!(turn(&receiver), 1, "the member was expired in round {number}");
     }
     assert_eq!((turn(&receiver), beat.await), (1, Ok(Answer::Code(ErrorCode::NONE))));
     tokio::time::advance(Duration::from_secs(10)).await;
-    assert_eq!(turn(&receiver), 0, "it was silent");
+    assert_eq!(turn(&receiver), 0, "the member should expire without heartbeats");
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,7 +178,7 @@ async fn groups_are_read_once_a_term_however_short_the_lease() {
         || coordinators.ask(replica.id(), false, Box::new(|turn, ticket| turn.out.answer(ticket, ErrorCode::NONE)));
     let term = replica.term();
     assert!(term.is_some());
-    // One job reads the groups, one makes the coordinator.
+    // Loading takes two disk jobs: one reads the groups and one builds the shard.
     for _ in 0..2 {
         while threads.waiting_jobs() == 0 {
             tokio::time::sleep(LEASE_PAUSE).await;
@@ -186,24 +186,24 @@ async fn groups_are_read_once_a_term_however_short_the_lease() {
         replica.serves(None);
         assert!(threads.run_next());
     }
-    assert_eq!(ask().await, Err(NoAnswer::NotCommitted), "others may coordinate by now");
+    assert_eq!(ask().await, Err(NoAnswer::NotCommitted), "requests should fail without a lease");
     replica.serves(term);
     let mut asked = Box::pin(ask());
     let answer = loop {
         if let Some(answer) = asked.as_mut().now_or_never() {
             break answer;
         }
-        assert_eq!(threads.waiting_jobs(), 0, "they are read again");
+        assert_eq!(threads.waiting_jobs(), 0, "the groups should not be reloaded");
         tokio::time::sleep(LEASE_PAUSE).await;
     };
     assert_eq!(answer, Ok(Answer::Code(ErrorCode::NONE)));
     coordinators.stop_all();
-    task.await.expect("it ends");
+    task.await.expect("the coordinator task should not panic");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_bug_that_is_met_while_groups_are_read_leaves_one_partition_without_a_coordinator() {
-    // This partition's machine keeps no groups, so to read them is a bug.
+    // This is not a coordinator state machine, so loading groups from it panics.
     let fresh = PartitionMachine::default();
     let life = full_disk_tests::open(MemDisk::inline(), full_disk_tests::config(&[]), fresh).await;
     let coordinators = GroupCoordinators::new(None);
@@ -211,9 +211,9 @@ async fn a_bug_that_is_met_while_groups_are_read_leaves_one_partition_without_a_
     let task = coordinators.start(&life.replica, clock, disk, setup(), None);
     let task = tokio::spawn(task);
     for _ in 0..20 {
-        let asked = coordinators.ask(life.replica.id(), false, Box::new(|_, _| panic!("no coordinator decides"))).await;
-        assert_eq!(asked, Err(NoAnswer::NotCommitted), "it goes on, and sends away who comes");
+        let asked = coordinators.ask(life.replica.id(), false, Box::new(|_, _| panic!("no request should be processed"))).await;
+        assert_eq!(asked, Err(NoAnswer::NotCommitted), "the task should keep running and reject requests");
     }
     coordinators.stop_all();
-    task.await.expect("it ends");
+    task.await.expect("the coordinator task should not panic");
 }

@@ -1,4 +1,4 @@
-//! The transaction coordinators on this broker, and how a request reaches the one of its id on any broker.
+//! The transaction coordinators on this broker, and the routing of requests to a transactional id's coordinator on any broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use crate::raft::transport::link::Link;
 use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
-/// Transactions whose markers are on their way at a time: a hundred thousand may time out together.
+/// The maximum number of transactions whose markers are in flight at once. A hundred thousand transactions may time out together.
 const DELIVERIES_MAX: usize = 1024;
-/// The space that a request must find, beside its id, if it may begin or extend a transaction.
+/// The disk space, in addition to the transactional id, that must be available for a request that may begin or extend a transaction.
 const REQUEST_BYTES: u64 = 4 << 10;
 
-/// The transaction coordinators on this broker, and what they reach.
+/// The transaction coordinators on this broker and their dependencies.
 pub struct Transactions {
     /// The coordinators, by partition.
     pub coordinators: Coordinators<TransactionShard>,
@@ -41,12 +41,12 @@ pub struct Transactions {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) setup: Setup,
     pub(super) deliveries: Semaphore,
-    /// [`Setup::led_until_connection`] of each partition that this broker has led; `u64::MAX` while it leads.
+    /// The [`Setup::led_until_connection`] value of each partition that this broker has led, or `u64::MAX` while it is the leader.
     led_until: Mutex<BTreeMap<PartitionId, u64>>,
 }
 
 impl Transactions {
-    /// Creates them; none runs yet.
+    /// Creates an empty set of transaction coordinators.
     #[must_use]
     pub fn new(
         groups: &Arc<GroupCoordinators>,
@@ -68,13 +68,13 @@ impl Transactions {
         })
     }
 
-    /// Returns the setup of a coordinator that starts now.
+    /// Records that this broker now leads `partition`, and returns the setup for the new coordinator.
     pub(super) fn begin_term(&self, partition: PartitionId) -> Setup {
         let led_until = self.led_until.lock().insert(partition, u64::MAX).unwrap_or(0);
         Setup { led_until_connection: Arc::new(AtomicU64::new(led_until)), ..self.setup.clone() }
     }
 
-    /// Stops a partition's coordinator, if it runs here.
+    /// Stops a partition's coordinator, if it is running on this broker.
     pub fn stop(&self, partition: PartitionId) {
         self.coordinators.stop(partition);
         if let Some(led_until) = self.led_until.lock().get_mut(&partition).filter(|it| **it == u64::MAX) {
@@ -82,7 +82,7 @@ impl Transactions {
         }
     }
 
-    /// Whether a coordinator here has only the reserve left, which is for ending transactions.
+    /// Returns whether a local coordinator partition is out of disk space, apart from the reserve that is kept for completing transactions.
     async fn is_full(&self, partition: PartitionId, id: &str) -> bool {
         let Some(replica) = self.replicas.get(partition).filter(|replica| replica.term().is_some()) else {
             return false;
@@ -94,16 +94,16 @@ impl Transactions {
             )
     }
 
-    /// Returns the number of a client's new connection: higher than those of all earlier ones.
+    /// Assigns a number to a new client connection. The numbers are strictly increasing.
     #[must_use]
     pub fn number_connection(&self) -> u64 {
         self.setup.next_connection.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The partition that coordinates a transactional id.
+    /// Returns the partition that coordinates a transactional id.
     ///
     /// # Errors
-    /// If the id is empty, or there are no coordinators.
+    /// Fails if the id is empty or there are no coordinator partitions.
     pub fn coordinator_of(&self, id: &str) -> Result<PartitionId, ErrorCode> {
         if id.is_empty() {
             return Err(ErrorCode::INVALID_REQUEST);
@@ -113,10 +113,10 @@ impl Transactions {
             .ok_or(ErrorCode::NOT_COORDINATOR)
     }
 
-    /// Has the coordinator on this broker decide a request. The answer is no code, and does not ask for a producer id.
+    /// Runs a request on this broker's coordinator for `id`, allocating a producer id if one is needed. Never returns [`Answer::Code`] or [`Answer::NeedsProducerId`] as a success.
     ///
     /// # Errors
-    /// The coordinator's refusal, or that it is not here or cannot commit.
+    /// Fails if the coordinator rejects the request, is not on this broker, or cannot commit.
     pub async fn ask(&self, id: &Text, request: Request) -> Result<Answer, ErrorCode> {
         let partition = self.coordinator_of(id)?;
         let is_full = !matches!(request, Request::End { commits: true, .. }) && self.is_full(partition, id).await;
@@ -130,6 +130,7 @@ impl Transactions {
                 }
                 turn.shard.handle(turn.now, &id, request, spare, ticket, turn.out);
             });
+
             let answer = if is_early {
                 self.ask_early(partition, work).await
             } else {
@@ -145,7 +146,7 @@ impl Transactions {
         }
     }
 
-    /// A planted bug: returns the answer before its turn is committed.
+    /// Implements the planted bug `EndBeforePrepare` by returning the response before its round is committed.
     async fn ask_early(&self, partition: PartitionId, work: Work<TransactionShard>) -> Result<Answer, NoAnswer> {
         let (tell, early) = oneshot::channel();
         let work: Work<TransactionShard> = Box::new(move |turn, ticket| {
@@ -159,21 +160,21 @@ impl Transactions {
         }
     }
 
-    /// Has the coordinator on this broker add or verify partitions.
+    /// Asks this broker's coordinator to add partitions to a transaction or verify them.
     ///
     /// # Errors
-    /// As for [`Transactions::ask`].
+    /// Fails if the coordinator rejects the request, is not on this broker, or cannot commit.
     pub async fn join_here(&self, id: &Text, join: Join) -> Joined {
         match self.ask(id, Request::Join(join)).await? {
             Answer::Joined(number, lacking) => Ok((number, lacking)),
-            other => panic!("a join was told {other:?}"),
+            other => panic!("unexpected response to a join request: {other:?}"),
         }
     }
 
-    /// As [`Transactions::join_here`], wherever the coordinator is.
+    /// Like [`Transactions::join_here`], but forwards the request if the coordinator is on another broker.
     ///
     /// # Errors
-    /// As there.
+    /// Fails if the coordinator rejects the request, is unreachable, or cannot commit.
     pub async fn join_anywhere(&self, id: &Text, join: Join) -> Joined {
         self.join_by(id, join, true).await
     }
@@ -187,7 +188,7 @@ impl Transactions {
         }
     }
 
-    /// Whether any coordinator will send a marker of this producer to the partition; `None` if one does not answer.
+    /// Returns whether any coordinator will send a marker for `producer` to `partition`, or `None` if a coordinator does not respond.
     pub async fn will_end(&self, producer: ProducerId, partition: PartitionId) -> Option<bool> {
         self.controller.catch_up().await.then_some(())?;
         for coordinator in self.controller.read(|controller| controller.coordinators(TRANSACTIONS_TOPIC)) {
@@ -202,7 +203,7 @@ impl Transactions {
         Some(false)
     }
 
-    /// Whether a coordinator on this broker has an open transaction of the producer with the partition.
+    /// Returns whether a coordinator on this broker has an open transaction for `producer` that includes `partition`.
     pub(super) async fn holds_here(
         &self,
         coordinator: PartitionId,
@@ -213,20 +214,19 @@ impl Transactions {
         self.coordinators.inspect(coordinator, move |turn| turn.shard.open().any(holds)).await.ok()
     }
 
-    /// The broker to call for a partition, and whether that one has to pass the call on. Two brokers that are cut off
-    /// from each other go on leading as long as a third hears both: `may_relay` allows a way over such a one.
+    /// Returns the broker to call for a partition, and whether that broker must forward the request to the leader. Two brokers that cannot reach each other both remain leaders as long as a third broker reaches both. `may_relay` allows routing through that third broker.
     pub(super) fn route(&self, id: PartitionId, may_relay: bool) -> Option<(BrokerId, bool)> {
         if let Some((leader, _)) = self.node.leader(id) {
             return Some((leader, false));
         }
         self.node.told_leader(id).filter(|_| may_relay)?;
-        // Another one each second: not all of them may reach the leader.
+        // Pick a different relay every second, because not all peers may be able to reach the leader.
         let others = self.node.alive();
         let turn = usize::try_from(self.clock.now().0 / 1000).ok()?.checked_rem(others.len())?;
         others.into_iter().nth(turn).map(|other| (other, true))
     }
 
-    /// The link for a route, unless it leads to this broker or nowhere.
+    /// Returns the link for a route, or `None` if there is no route or it points to this broker.
     pub(super) fn link(&self, route: Option<(BrokerId, bool)>) -> Option<(Arc<Link>, bool)> {
         let (broker, relays) = route?;
         Some((self.node.peers().link(broker)?, relays))

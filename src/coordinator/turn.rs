@@ -1,22 +1,22 @@
-//! What a request is to a coordinator: work that is done in one of its turns.
+//! Represents a coordinator request as a closure that runs in one of the coordinator's rounds.
 
 use crate::ids::Term;
 use crate::machine::last_values::LastValues;
 use crate::machine::shard::{Effects, Now, Shard, Ticket};
 
-/// The work of a request: it decides, and answers its ticket now or later.
+/// A closure that processes a request. The response for its ticket may be produced immediately or in a later round.
 pub type Work<S> = Box<dyn FnOnce(&mut Turn<'_, S>, Ticket) + Send>;
 
-/// What the work of a request has at hand.
+/// The context of a coordinator round, in which a set of requests is processed and then committed together.
 pub struct Turn<'a, S: Shard> {
-    /// What the coordinator has in memory for the partition.
+    /// The coordinator's in-memory state for the partition.
     pub shard: &'a mut S,
-    /// The committed state, without the decisions of this turn.
+    /// The committed state, which excludes this round's changes.
     pub committed: &'a LastValues,
-    /// The time of this turn.
+    /// The time at which the round started.
     pub now: Now,
-    /// The term in which the shard was read.
+    /// The term in which the shard was loaded.
     pub term: Term,
-    /// The records and answers of this turn.
+    /// The records and responses produced in this round.
     pub out: &'a mut Effects<S::Answer>,
 }
