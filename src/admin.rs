@@ -1,8 +1,6 @@
-//! The admin port: `/metrics` (OpenMetrics text), `/healthz` (is the process well?), `/readyz` (does it serve?) and
-//! `/caught-up` (have its replicas been in sync since its start?).
+//! The admin HTTP port. It serves `/metrics` (OpenMetrics text), `/healthz` (liveness), `/readyz` (readiness) and `/caught-up` (whether every replica has been in sync at least once since startup).
 //!
-//! It has no state of its own: at each request it asks [`Health`] and [`Metrics`]. Requests for other paths go to the
-//! console, if there is one.
+//! The server is stateless and queries [`Health`] and [`Metrics`] on each request. Requests for other paths are forwarded to the console, if it is running.
 
 use std::any::Any;
 use std::future::Future;
@@ -26,54 +24,54 @@ use crate::net::BoxFuture;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// A body of at most this size has arrived when the console gets its request: a slow sender holds no place there.
+/// A request body up to this size is read completely before the request is forwarded to the console, so that a slow sender cannot occupy a console slot.
 pub const SMALL_BODY_BYTES: usize = 32 << 10;
 const SMALL_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Takes requests for the console, each with the place for its answer.
+/// A channel that forwards requests to the console, each with a sender for its response.
 pub type Console = mpsc::Sender<(Request, oneshot::Sender<Response>)>;
 
-/// What the admin port asks of the broker at each request. Nothing of it may block. An error is the reason, for people.
+/// The broker status that the admin port queries on each request. Methods must not block. Errors are human-readable reasons.
 pub trait Health: Send + Sync + 'static {
-    /// Whether the process is well. If it is not, a restart is the remedy.
+    /// Checks whether the process is healthy. An unhealthy process should be restarted.
     ///
     /// # Errors
-    /// Why it is not.
+    /// Returns the reason why the process is unhealthy.
     fn healthy(&self) -> Result<(), String>;
 
-    /// Whether the broker serves clients: it is well, and not stopping. This says nothing about single partitions.
+    /// Checks whether the broker is serving clients, meaning that it is healthy and not shutting down. Individual partitions may still be unavailable.
     ///
     /// # Errors
-    /// Why it does not.
+    /// Returns the reason why the broker is not ready.
     fn ready(&self) -> Result<(), String>;
 
-    /// Whether the broker is ready, and each of its replicas has been in sync once since its start.
+    /// Checks whether the broker is ready and each of its replicas has been in sync at least once since startup.
     ///
     /// # Errors
-    /// What is still behind.
+    /// Returns a description of what has not caught up yet.
     fn caught_up(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.ready() })
     }
 
-    /// Updates the metrics that are counted only when `/metrics` is read.
+    /// Updates the metrics that are only computed when `/metrics` is scraped.
     fn update_metrics(&self) -> BoxFuture<'_, ()>;
 
-    /// Whether a request with this `Authorization` header may read the metrics. Probes need none.
+    /// Returns whether a request with this `Authorization` header may read the metrics. Health probes need no authorization.
     fn admits(&self, _authorization: Option<&str>) -> bool {
         true
     }
 
-    /// The console, once there is one.
+    /// Returns the console's request channel, once the console is running.
     fn console(&self) -> Option<Console> {
         None
     }
 }
 
-/// Where a request comes from. Requests carry it as their `ConnectInfo`.
+/// The source IP address of a request, available to handlers as `ConnectInfo`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PeerAddress(Option<IpAddr>);
 
-/// Any listener, with IP addresses where it has them. The simulation's listener has another kind of address.
+/// Wraps a listener to expose peer IP addresses where they exist. The simulation's listener uses a different address type.
 struct WithPeers<L>(L);
 
 impl<L: Listener<Addr: 'static>> Listener for WithPeers<L> {
@@ -97,10 +95,10 @@ struct Admin {
     health: Arc<dyn Health>,
 }
 
-/// Serves until `stop` completes; requests under way are answered first.
+/// Serves the admin port until `stop` completes, and then finishes the requests in progress.
 ///
 /// # Errors
-/// The operating system's, if the listener fails for good.
+/// Returns the OS error if the listener fails permanently.
 pub async fn serve<L>(
     listener: L,
     metrics: Arc<Metrics>,
@@ -118,7 +116,7 @@ where
         .route("/caught-up", get(show_caught_up))
         .fallback(show_console)
         .with_state(Admin { metrics, health });
-    // Only a tapped listener passes its own address type on to requests.
+    // axum only passes a custom address type to requests if the listener is wrapped with `tap_io`.
     axum::serve(WithPeers(listener).tap_io(|_| ()), router.into_make_service_with_connect_info::<PeerAddress>())
         .with_graceful_shutdown(stop)
         .await
@@ -150,10 +148,11 @@ async fn show_console(State(admin): State<Admin>, mut request: Request) -> Respo
     if announced_bytes(request.body()).is_some_and(|bytes| bytes <= SMALL_BODY_BYTES) {
         let body = to_bytes(std::mem::take(request.body_mut()), SMALL_BODY_BYTES);
         let Ok(Ok(body)) = timeout(SMALL_BODY_TIMEOUT, body).await else {
-            return (StatusCode::REQUEST_TIMEOUT, "the form has not arrived in time\n").into_response();
+            return (StatusCode::REQUEST_TIMEOUT, "timed out reading the request body\n").into_response();
         };
         *request.body_mut() = body.into();
     }
+
     let (answer, answered) = oneshot::channel();
     if console.try_send((request, answer)).is_err() {
         return (StatusCode::SERVICE_UNAVAILABLE, "the console is busy: try again\n").into_response();
@@ -162,7 +161,7 @@ async fn show_console(State(admin): State<Admin>, mut request: Request) -> Respo
     answered.await.unwrap_or_else(|_| failed().into_response())
 }
 
-/// The length of a body, if its request has told it.
+/// Returns the length of a body, if the request declared one.
 #[must_use]
 pub fn announced_bytes(body: &Body) -> Option<usize> {
     body.size_hint().upper().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
@@ -203,18 +202,18 @@ mod tests {
     }
 
     async fn ask(address: SocketAddr, path: &str) -> String {
-        let mut stream = TcpStream::connect(address).await.expect("the admin port accepts");
+        let mut stream = TcpStream::connect(address).await.expect("the admin port accepts connections");
         let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.expect("the request is sent");
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("the answer is read to its end");
+        stream.read_to_string(&mut answer).await.expect("the response is read completely");
         answer
     }
 
     #[tokio::test]
     async fn probes_and_metrics_are_answered_until_the_stop() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         let (stop, stopped) = oneshot::channel::<()>();
         let switch = Arc::new(Switch::default());
         let metrics = Arc::new(Metrics::new(&[], &[]));
@@ -235,6 +234,6 @@ mod tests {
             stop.send(()).expect("the server still listens");
         };
         let (served, ()) = tokio::join!(served, asked);
-        served.expect("a stop is no error");
+        served.expect("a graceful shutdown should succeed");
     }
 }

@@ -1,10 +1,10 @@
-//! Wall-clock time behind a trait: the simulation brings its own.
+//! A trait for wall-clock time, so that the simulation can substitute its own clock.
 
 use crate::ids::Timestamp;
 
-/// Tells the time of day, for timestamps only: waiting uses the runtime's own clock.
+/// A source of wall-clock time, used only for timestamps. Timers use the runtime's clock instead.
 pub trait Clock: Send + Sync + 'static {
-    /// The present time.
+    /// Returns the current time.
     fn now(&self) -> Timestamp;
 }
 

@@ -1,89 +1,87 @@
-//! Bugs that the simulation plants in the shipped broker, one at a time, to see that its checks catch them.
+//! Bugs that the simulation plants in the production code, one at a time, to verify that its checks catch them.
 //!
-//! Each breaks one rule, at the place that keeps it. In production that place finds [`Flaws::NONE`], at the cost of
-//! comparing a byte. A check that misses such a bug proves nothing. `docs/invariants.md` says which check catches
-//! which; `tests/tidy.rs` makes sure that nothing in `src/` plants one.
+//! Each bug violates one rule, in the code that enforces that rule. In production the code sees [`Flaws::NONE`], which costs one byte comparison. A check that misses its planted bug proves nothing. `docs/invariants.md` lists which check catches which bug, and `tests/tidy.rs` verifies that no code in `src/` plants one.
 
 /// A bug to plant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
-    /// An append counts as durable when it is written, before the sync.
+    /// An append is reported as durable as soon as it is written, before it is synced.
     AckBeforeSync,
-    /// A write is acknowledged when it is handed to Raft, before a majority has it.
+    /// A write is acknowledged as soon as it is proposed to Raft, before a majority has it.
     AckBeforeMajority,
-    /// A replica that has lost acknowledged entries opens, and votes, as if it still had them.
+    /// A replica that has lost acknowledged entries opens and votes as if it still had them.
     ForgottenVotes,
     /// Consumers can read past the high watermark, to the leader's log end.
     ServedPastHighWatermark,
-    /// After an unclean stop, a log is cut at its last flushed mark, and the offsets behind it are given out again.
+    /// After an unclean shutdown, a log is truncated at its last flushed mark, and the offsets after the mark are reused.
     OffsetsReused,
-    /// A leader that restarts goes on in the term that it led in (openraft's `enable_leader_restore`).
+    /// A restarted leader resumes leading in its previous term (openraft's `enable_leader_restore`).
     LeaderRestored,
-    /// After a proposal is refused, decisions that rested on it still count.
+    /// After a proposal is rejected, the leader keeps the decisions that depended on it.
     OverlaySurvives,
-    /// A group counts as led as long as its Raft core remembers a leader (openraft's `current_leader`).
+    /// A group is considered to have a leader for as long as its Raft core remembers one (openraft's `current_leader`).
     LeaderOnRecord,
-    /// Checkpoints name entries that are not durable yet.
+    /// Checkpoints refer to entries that are not yet durable.
     CheckpointAhead,
-    /// An elected leader serves reads without a lease, until it hears of another leader.
+    /// An elected leader serves reads without a lease until it learns of another leader.
     ReadWithoutLease,
-    /// A leader moves its log start without replicating the move.
+    /// A leader advances its log start offset without replicating the change.
     LogStartNotReplicated,
-    /// A replica votes for a candidate although it has promised the present leader not to.
+    /// A replica votes for a candidate despite its promise to the current leader not to do so.
     VoteDespitePromise,
-    /// Votes are not stored.
+    /// Votes are not persisted.
     VoteNotStored,
-    /// A connection to a peer is kept although it leads to another broker.
+    /// A peer connection is kept even though it reached the wrong broker.
     PeerNotVerified,
-    /// EndTxn is answered before the outcome is committed.
+    /// The coordinator responds to EndTxn before the transaction's outcome is committed.
     EndBeforePrepare,
-    /// A coordinator that begins to lead takes the markers of prepared transactions for delivered.
+    /// A newly elected coordinator assumes that the markers of prepared transactions were already delivered.
     MarkersForgotten,
-    /// The last stable offset passes open transactions.
+    /// The last stable offset advances past open transactions.
     StableOffsetEarly,
-    /// A coordinator takes an old epoch of a producer for its present one.
+    /// A coordinator accepts a stale producer epoch instead of fencing it.
     EpochNotFenced,
-    /// The offsets of a transaction count at once.
+    /// Transactional offset commits take effect before the transaction commits.
     OffsetsBeforeCommit,
-    /// A marker goes to the topic that has the name now.
+    /// A marker is routed by topic name instead of topic id, so it can reach a re-created topic.
     MarkerByName,
-    /// A checkpoint does not say that there are aborted transactions.
+    /// A checkpoint omits the fact that there are aborted transactions.
     AbortsLostInCheckpoint,
-    /// A V2 EndTxn that comes again ends the producer's next transaction.
+    /// A retried V2 EndTxn ends the producer's next transaction.
     RetryEndsNext,
-    /// A V1 EndTxn that comes late, over an old connection, ends the producer's next transaction.
+    /// A delayed V1 EndTxn from an old connection ends the producer's next transaction.
     LateEndTaken,
-    /// A V1 batch is taken without a word from its coordinator.
+    /// A V1 transactional batch is accepted without verification by its coordinator.
     NotVerified,
     /// Transactions do not time out.
     NoTransactionTimeout,
-    /// Markers have no number, so that one which comes again ends the next transaction.
+    /// Markers carry no transaction number, so a resent marker ends the next transaction.
     MarkerWithoutNumber,
-    /// OffsetFetch does not wait for offsets that pend, whatever the client requires.
+    /// OffsetFetch ignores pending transactional offsets, even if the client requires stable offsets.
     UnstableOffsetsFetched,
-    /// A replay of the write-ahead log takes frames of earlier epochs, too.
+    /// A write-ahead log replay also applies frames from earlier epochs.
     WalStaleFrameTaken,
-    /// A file of the write-ahead log is used again before the segments of its records are synced.
+    /// A write-ahead log file is reused before the segments that its records belong to are synced.
     WalReusedEarly,
-    /// A small append is acknowledged through the write-ahead log, while a large one before it is not durable.
+    /// A small append is acknowledged through the write-ahead log while an earlier large append is not yet durable.
     WalOvertakes,
-    /// A replay writes records from before a truncation into the file that has superseded theirs.
+    /// A write-ahead log replay writes records from before a truncation into the segment file that superseded their original file.
     WalOverTruncation,
-    /// The cleaner takes aborted records for committed ones.
+    /// The cleaner treats aborted records as committed.
     CleanerKeepsAborted,
-    /// The cleaner removes damaged batches.
+    /// The cleaner removes corrupt batches.
     CleanerSkipsDamage,
-    /// The cleaner drops tombstones above the horizon.
+    /// The cleaner drops tombstones that have not yet passed the delete horizon.
     TombstoneDroppedEarly,
-    /// The cleaner drops a marker whose transaction has records left.
+    /// The cleaner drops a marker while records of its transaction remain.
     MarkerDroppedEarly,
-    /// A cleaned segment is swapped in before its bytes are synced.
+    /// A compacted segment is swapped in before its contents are synced.
     CleanedBytesUnsynced,
-    /// A cleaned segment is swapped in before its name is synced.
+    /// A compacted segment is swapped in before its directory entry is synced.
     CleanedNameUnsynced,
-    /// A follower installs a snapshot without copying the leader's cleaned segments.
+    /// A follower installs a snapshot without copying the leader's compacted segments.
     SnapshotWithoutCleaned,
-    /// Readers of cleaned segments are told of transactions that were aborted there.
+    /// Fetch responses list aborted transactions in the compacted range, where their markers may be gone.
     AbortsToldOfCleaned,
 }
 
@@ -92,7 +90,7 @@ pub enum Flaw {
 pub struct Flaws(Option<Flaw>);
 
 impl Flaws {
-    /// No bug: what ships.
+    /// No planted bug. Production always uses this value.
     pub const NONE: Self = Self(None);
 
     /// Plants a bug.
@@ -101,7 +99,7 @@ impl Flaws {
         Self(Some(flaw))
     }
 
-    /// Whether this bug is planted.
+    /// Returns whether `flaw` is planted.
     #[must_use]
     pub fn has(self, flaw: Flaw) -> bool {
         self.0 == Some(flaw)

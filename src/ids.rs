@@ -1,10 +1,10 @@
-//! Newtypes for every id and position, so that a Kafka offset is never taken for a Raft index.
+//! Newtypes for all ids and positions, so that a Kafka offset cannot be confused with a Raft index.
 //!
 //! Positions compare and print as plain numbers. Arithmetic is checked: an overflow is a bug and panics.
 
 use std::fmt;
 
-/// The digits of the ids that Kafka prints: base 64 for URLs (RFC 4648, section 5).
+/// The URL-safe Base64 alphabet (RFC 4648, section 5), which Kafka uses to print ids.
 pub const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// Declares a newtype over an integer with `Display`, and with `plus` and `next` that panic on overflow.
@@ -21,10 +21,10 @@ macro_rules! number {
         }
 
         impl $name {
-            /// This value moved forward by `n`.
+            /// Returns this value plus `n`.
             ///
             /// # Panics
-            /// On overflow, which only a bug can reach.
+            /// Panics on overflow, which indicates a bug.
             #[must_use]
             pub const fn plus(self, n: $inner) -> Self {
                 match self.0.checked_add(n) {
@@ -33,7 +33,7 @@ macro_rules! number {
                 }
             }
 
-            /// The next value.
+            /// Returns this value plus one.
             #[must_use]
             pub const fn next(self) -> Self {
                 self.plus(1)
@@ -51,15 +51,15 @@ number! {
     RaftIndex(u64)
 }
 number! {
-    /// A Raft term. It is also the Kafka leader epoch, so a term above [`Term::MAX`] refuses to lead.
+    /// A Raft term, which is also the Kafka leader epoch. A replica refuses to lead in a term above [`Term::MAX`].
     Term(u64)
 }
 number! {
-    /// A broker's id, as the operator set it; not negative.
+    /// A broker id, as configured by the operator. Never negative.
     BrokerId(i32)
 }
 number! {
-    /// One incarnation of a replica, handed out by the controller and never used twice.
+    /// A replica's incarnation number, which the controller assigns and never reuses.
     Incarnation(u64)
 }
 number! {
@@ -71,7 +71,7 @@ number! {
     ProducerId(i64)
 }
 number! {
-    /// A producer's epoch (KIP-98): a newer one fences the older.
+    /// A producer epoch (KIP-98). A newer epoch fences older ones.
     ProducerEpoch(i16)
 }
 number! {
@@ -80,20 +80,20 @@ number! {
 }
 
 impl Term {
-    /// The highest term that fits a Kafka leader epoch.
+    /// The highest term that fits in a Kafka leader epoch.
     pub const MAX: Self = Self(0x7fff_ffff);
 
-    /// The Kafka leader epoch that this term is.
+    /// Returns this term as a Kafka leader epoch.
     ///
     /// # Panics
-    /// Above [`Term::MAX`]: a replica refuses to lead in such a term, so none reaches a log.
+    /// Panics if the term is above [`Term::MAX`]. Such a term never appears in a log, because replicas refuse to lead in it.
     #[must_use]
     pub fn epoch(self) -> i32 {
-        i32::try_from(self.0).expect("a term above Term::MAX never leads")
+        i32::try_from(self.0).expect("no replica leads in a term above Term::MAX")
     }
 }
 
-/// A topic's id: a random version-4 UUID, new on each creation (KIP-516).
+/// A topic id: a random version 4 UUID that is generated each time a topic is created (KIP-516).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub [u8; 16]);
 
@@ -112,65 +112,65 @@ impl fmt::Debug for TopicId {
 impl TopicId {
     /// The id that means "none" on the wire.
     pub const ZERO: Self = Self([0; 16]);
-    /// The cluster's own group: the controller's log (Kafka's metadata topic has the same reserved id).
+    /// The reserved id of the controller's log. Kafka uses the same id for its metadata topic.
     pub const CONTROLLER: Self = Self([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
-    /// Reads the text form that [`fmt::Display`] writes.
+    /// Parses the text form produced by [`fmt::Display`].
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         uuid::Uuid::try_parse(text).ok().map(|id| Self(id.into_bytes()))
     }
 }
 
-/// One instance of a producer.
+/// A producer id and epoch, which together identify one producer instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerIdentity {
-    /// Its id.
+    /// The producer id.
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
 impl ProducerIdentity {
-    /// The producer that a request or a batch names.
+    /// Creates an identity from the raw id and epoch in a request or batch.
     #[must_use]
     pub const fn new(id: i64, epoch: i16) -> Self {
         Self { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
     }
 }
 
-/// Counts the transactions of one transactional id (decision 17). After the highest number it goes on with 0.
+/// The sequence number of a transaction within its transactional id (decision 17). Wraps around to 0 after `i32::MAX`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionNumber(pub i32);
 
 impl TransactionNumber {
-    /// No message is late by so many transactions.
+    /// The comparison window for wrapping numbers. No message is assumed to be delayed by this many transactions.
     const LATE_MAX: i32 = 1 << 20;
 
-    /// The number of the next transaction.
+    /// Returns the number of the next transaction.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.wrapping_add(1) & i32::MAX)
     }
 
-    /// Whether this is `other`, or came after it.
+    /// Returns whether this number is equal to or later than `other`, allowing for wraparound.
     #[must_use]
     pub const fn has_reached(self, other: Self) -> bool {
         self.0.wrapping_sub(other.0) & i32::MAX < Self::LATE_MAX
     }
 }
 
-/// One partition of one topic: the key of a Raft group, its directory and its journal records.
+/// Identifies a topic partition, along with its Raft group, directory and journal records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId {
-    /// The topic.
+    /// The topic id.
     pub topic: TopicId,
     /// The partition's number within the topic.
     pub partition: PartitionIndex,
 }
 
 impl PartitionId {
-    /// The controller's group.
+    /// The id of the controller's Raft group.
     pub const CONTROLLER: Self = Self { topic: TopicId::CONTROLLER, partition: PartitionIndex(0) };
 }
 
@@ -180,12 +180,12 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// A Raft voter: one incarnation of a replica on one broker.
+/// A Raft node id, which identifies one incarnation of a replica on one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
-    /// The broker that holds the replica.
+    /// The broker that hosts the replica.
     pub broker: BrokerId,
-    /// The life of the replica: one that has lost acknowledged entries comes back under a new incarnation.
+    /// The replica's incarnation. A replica that has lost acknowledged entries rejoins with a new incarnation.
     pub incarnation: Incarnation,
 }
 
@@ -195,7 +195,7 @@ impl fmt::Display for ReplicaId {
     }
 }
 
-/// The identity of an entry in a Raft log. A term has one leader, so term and index name it in the whole cluster.
+/// The id of a Raft log entry. Each term has one leader, so the term and index identify an entry across the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     /// The term of the leader that proposed the entry.
@@ -205,7 +205,7 @@ pub struct LogId {
 }
 
 impl LogId {
-    /// Returns the earlier of two entries of one log.
+    /// Returns the log id with the lower index. Both ids must belong to the same log.
     #[must_use]
     pub fn min_index(self, other: Self) -> Self {
         if other.index < self.index { other } else { self }

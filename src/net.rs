@@ -1,6 +1,6 @@
-//! The network behind traits: every byte to or from a socket goes through [`Network`].
+//! The network abstraction. All socket I/O goes through the [`Network`] trait.
 //!
-//! `TokioNetwork` is the real one. A simulation brings its own, and runs the broker that ships in it.
+//! `TokioNetwork` is the real implementation. The simulation provides its own implementation and runs the production broker code on top of it.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 use crate::sync::Mutex;
 
-/// A boxed future, as this module's traits return it.
+/// The boxed future type returned by this module's traits.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The receiving half of a connection.
@@ -32,18 +32,18 @@ pub type Reader = Box<dyn AsyncRead + Send + Unpin>;
 /// The sending half of a connection.
 pub type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// Asks the system whether the peer has ended a connection, even if data from it is still unread. Does not block.
+/// A non-blocking probe that asks the OS whether the peer has closed a connection, even if there is still unread data.
 pub type PeerClosed = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// One established connection, split into its two halves.
 pub struct Connection {
-    /// What the peer sends.
+    /// The receiving half.
     pub reader: Reader,
-    /// What the peer receives. Vectored writes are passed through.
+    /// The sending half. Vectored writes are passed through to the socket.
     pub writer: Writer,
     /// The peer's address.
     pub peer: SocketAddr,
-    /// Whether the peer has ended the connection; none if that cannot be asked.
+    /// A probe for whether the peer has closed the connection, or `None` if the connection does not support one.
     pub probe: Option<PeerClosed>,
 }
 
@@ -55,39 +55,36 @@ impl fmt::Debug for Connection {
 
 /// A listening socket.
 pub trait Listener: Send + Sync {
-    /// Begins to take connections, which are refused before.
+    /// Starts listening. Until this is called, connections are refused.
     ///
     /// # Errors
-    /// If another process has begun to listen there.
+    /// Fails if another process has started listening on the address.
     fn open(&self) -> io::Result<()>;
-    /// Waits for the next connection, once the listener is open.
+    /// Waits for the next connection. The listener must be open.
     ///
     /// # Errors
-    /// The system's. `EMFILE` and `ENFILE` mean that no descriptors are left: the caller should wait, and then retry.
+    /// Returns the OS error. `EMFILE` and `ENFILE` mean that no file descriptors are left, in which case the caller should back off and retry.
     fn accept(&self) -> BoxFuture<'_, io::Result<Connection>>;
-    /// As [`Listener::accept`], for a connection from another broker. If this process is killed, the system closes it
-    /// before those of clients, as far as it can be told to. Clients turn to the other brokers as soon as their
-    /// connection has ended, and these should know of it by then.
+    /// Like [`Listener::accept`], but for a connection from another broker. Where possible, this arranges for the OS to close the connection before client connections if the process is killed. Clients fail over as soon as their connection closes, and the other brokers should already know about the failure by then.
     ///
     /// # Errors
-    /// As [`Listener::accept`].
+    /// Returns the same errors as [`Listener::accept`].
     fn accept_peer(&self) -> BoxFuture<'_, io::Result<Connection>> {
         self.accept()
     }
-    /// Where it listens, with the real port if 0 was asked for.
+    /// Returns the bound address, including the assigned port if port 0 was requested.
     fn local_addr(&self) -> SocketAddr;
-    /// Whether other machines can connect. A simulation has none.
+    /// Returns whether other hosts can connect to this listener. Always `false` in a simulation.
     fn is_public(&self) -> bool {
         false
     }
 }
 
-/// Where connections come from and go to.
+/// A network on which to listen for and open connections.
 pub trait Network: Send + Sync + 'static {
-    /// Binds `address` (`host:port`; port 0 lets the system choose) without listening on it yet. Until
-    /// [`Listener::open`], connections are refused, and not kept waiting.
+    /// Binds `address` (`host:port`) without listening on it yet. Port 0 lets the OS choose a port. Until [`Listener::open`] is called, connections are refused rather than queued.
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>>;
-    /// Binds `address` and listens on it from now on.
+    /// Binds `address` and starts listening on it.
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let listener = self.bind(address).await?;
@@ -103,15 +100,14 @@ pub trait Network: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioNetwork;
 
-/// Connections that may wait to be accepted.
+/// The maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;
-/// Where high descriptors end, however many may be open: the system keeps 8 bytes for each number up to the highest.
+/// The upper bound for high file descriptor numbers, regardless of the open file limit. The kernel allocates 8 bytes for every number up to the highest one in use.
 const HIGH_DESCRIPTORS_END: u64 = 1 << 16;
 
-/// Listens at every address of a name. Clients that look up `localhost` find `::1` or `127.0.0.1`, and some try only
-/// one of them.
+/// A listener on every address that a host name resolves to. For example, `localhost` resolves to both `::1` and `127.0.0.1`, and some clients only try one of them.
 struct TokioListener {
-    /// The bound sockets, until they listen.
+    /// The sockets that are bound but not yet listening.
     bound: Mutex<Vec<TcpSocket>>,
     open: OnceLock<Vec<TcpListener>>,
     address: SocketAddr,
@@ -119,7 +115,7 @@ struct TokioListener {
 }
 
 fn split(stream: TcpStream, peer: SocketAddr) -> io::Result<Connection> {
-    // Replies are written whole: waiting to merge small segments would only delay them.
+    // Responses are written whole, so Nagle's algorithm would only add latency.
     stream.set_nodelay(true)?;
     let (reader, writer) = stream.into_split();
     Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer, probe: None })
@@ -170,7 +166,7 @@ impl Network for TokioNetwork {
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let addresses: Vec<SocketAddr> = tokio::net::lookup_host(address).await?.collect();
-            let nowhere = || io::Error::new(io::ErrorKind::InvalidInput, format!("{address} names no address"));
+            let nowhere = || io::Error::new(io::ErrorKind::InvalidInput, format!("{address} does not resolve to any address"));
             Ok(Box::new(bind_to_all(&addresses)?.ok_or_else(nowhere)?) as Box<dyn Listener>)
         })
     }
@@ -179,7 +175,7 @@ impl Network for TokioNetwork {
         Box::pin(async move {
             let stream = connect(address).await?;
             let peer = stream.peer_addr()?;
-            // This descriptor does not keep the connection open: the writer shuts that down when it is dropped.
+            // The duplicated descriptor does not keep the connection open, because the writer shuts the socket down when it is dropped.
             let watched = stream.as_fd().try_clone_to_owned().ok();
             let probe = watched.map(|socket| Box::new(move || has_ended(&socket)) as PeerClosed);
             Ok(Connection { probe, ..split(stream, peer)? })
@@ -187,14 +183,13 @@ impl Network for TokioNetwork {
     }
 }
 
-/// How long one address of a name is tried before the next is tried as well. Some never answer: a firewall drops
-/// packets, or IPv6 has no route.
+/// How long to wait for one resolved address before also trying the next. Some addresses never respond, for example when a firewall drops packets or IPv6 has no route.
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to `address` (`host:port`), at the first address of its name that answers.
+/// Connects to `address` (`host:port`), using the first resolved address that accepts the connection.
 ///
 /// # Errors
-/// If the name has no address, or none takes the connection.
+/// Fails if the name does not resolve or no address accepts the connection.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
     let unresolved = |error: io::Error| io::Error::new(error.kind(), format!("the name does not resolve: {error}"));
     first_to_answer(tokio::net::lookup_host(address).await.map_err(unresolved)?.collect(), TcpStream::connect).await
@@ -206,7 +201,7 @@ where
 {
     let mut left = addresses.into_iter();
     let mut under_way = FuturesUnordered::new();
-    let mut failed = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+    let mut failed = io::Error::new(io::ErrorKind::InvalidInput, "the name does not resolve to any address");
     loop {
         match left.next() {
             Some(address) => under_way.push(connect(address)),
@@ -222,29 +217,28 @@ where
     }
 }
 
-/// Gives a connection a high descriptor number, so that it ends early when the process dies. Linux then closes
-/// descriptors from the highest to the lowest: a thousand log files and all clients come after this one.
+/// Moves a connection to a high file descriptor number, so that it closes early when the process dies. Linux closes descriptors from highest to lowest, so this connection closes before the log files and client connections.
 fn with_high_descriptor(stream: TcpStream) -> io::Result<TcpStream> {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(HIGH_DESCRIPTORS_END);
     let lowest = i32::try_from(limit - limit / 8).unwrap_or(i32::MAX);
     let socket = stream.into_std()?;
-    // If no high number is free, the connection keeps its own.
+    // If no high number is free, keep the original descriptor.
     let high = fcntl_dupfd_cloexec(&socket, lowest).map_or(socket, std::net::TcpStream::from);
     TcpStream::from_std(high)
 }
 
 fn has_ended(socket: &OwnedFd) -> bool {
-    // `RDHUP` reports the end even if earlier data is unread. Errors and a closed connection are always reported.
+    // `RDHUP` reports a peer shutdown even if there is unread data. Errors and hangups are reported regardless of the flags.
     let mut looked = [PollFd::new(socket, PollFlags::RDHUP)];
     poll(&mut looked, Some(&Timespec::default())).is_ok_and(|found| found > 0)
 }
 
-/// How many ports are tried where the system may choose one: a port may be free at one address only.
+/// The number of ports to try when the OS chooses the port. A port that is free on one address may be in use on another.
 const PORT_TRIES: usize = 16;
 
-/// Binds the same port at all addresses that this machine has; none if there are no addresses.
+/// Binds the same port on each of `addresses` that exists on this host. Returns `None` if `addresses` is empty.
 fn bind_to_all(addresses: &[SocketAddr]) -> io::Result<Option<TokioListener>> {
-    // `/etc/hosts` often names an address twice.
+    // `/etc/hosts` often lists an address twice.
     let mut seen = HashSet::new();
     let addresses: Vec<SocketAddr> = addresses.iter().copied().filter(|address| seen.insert(*address)).collect();
     let chooses = addresses.first().is_some_and(|address| address.port() == 0);
@@ -269,12 +263,13 @@ fn bind_once(addresses: &[SocketAddr]) -> io::Result<Option<TokioListener>> {
                 first = Some(first.unwrap_or(socket.local_addr()?));
                 bound.push(socket);
             }
-            // Clients of this name would reach another program there.
+            // Fail, because clients that resolve the name to this address would reach another program.
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
-            // A name may have IPv6 addresses, which a machine without IPv6 lacks.
+            // Skip the address, because the name may resolve to IPv6 addresses on a host without IPv6.
             Err(error) => failed = Some(error),
         }
     }
+
     let is_public = addresses.iter().any(|address| !address.ip().to_canonical().is_loopback());
     match (first, failed) {
         (Some(address), _) => {
@@ -287,7 +282,7 @@ fn bind_once(addresses: &[SocketAddr]) -> io::Result<Option<TokioListener>> {
 
 fn bind_to(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // A restarted broker can bind its port at once, even if connections of its last life linger.
+    // Let a restarted broker bind its port immediately, even if connections from its previous run are lingering.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)
@@ -318,7 +313,7 @@ mod tests {
     #[tokio::test]
     async fn a_name_with_two_addresses_is_listened_on_at_both() {
         let two = ["127.0.0.1:0", "127.0.0.2:0"].map(|it| it.parse().unwrap());
-        // Without IPv6, the other addresses are enough.
+        // On a host without IPv6, binding the other addresses is enough.
         let all = [two[0], "[::1]:0".parse().unwrap(), two[1], two[0]];
         let listener = bind_to_all(&all).unwrap().unwrap();
         listener.open().unwrap();
@@ -358,13 +353,13 @@ mod tests {
         let is_over = called.probe.unwrap();
         assert!(!is_over());
         taken.writer.write_all(b"said before").await.unwrap();
-        assert!(!is_over(), "there is something to read, and no end");
+        assert!(!is_over(), "unread data should not count as a closed connection");
         drop(taken);
-        // The peer's system has sent the end by the time that `drop` returns.
+        // The kernel has sent the FIN by the time `drop` returns.
         assert!(is_over());
     }
 
-    /// The numbers of this process's descriptors.
+    /// Returns this process's open file descriptor numbers.
     fn descriptors() -> Vec<u64> {
         let names = std::fs::read_dir("/proc/self/fd").unwrap().map(|entry| entry.unwrap().file_name());
         names.map(|name| name.to_str().unwrap().parse().unwrap()).collect()

@@ -1,13 +1,10 @@
-//! Locks that threads take in one fixed [`order`].
+//! Locks that must be acquired in a fixed [`order`].
 //!
-//! A thread that holds a lock may take only locks below it, so that no two threads can wait for each other's. Debug
-//! builds check this, and end the process at the first lock that is taken out of order.
+//! A thread that holds a lock may only acquire locks that come later in the order, which rules out deadlocks between them. Debug builds check this and abort the process on the first violation.
 //!
-//! A thread that panics while it changes what a lock guards may leave it half changed. The lock is then *broken*, and
-//! the broker ends ([`on_broken`]). A panic of a thread that only reads breaks nothing.
+//! A thread that panics while modifying a lock's data may leave the data inconsistent. The lock is then *poisoned*, and the broker exits ([`on_broken`]). A panic in a thread that only reads the data does not poison the lock.
 //!
-//! With the feature `interleave`, this crate's tests take the locks of a scheduler that explores interleavings. The
-//! shipped broker never does.
+//! With the `interleave` feature, this crate's tests use the locks of shuttle, a scheduler that explores thread interleavings. Production builds never use them.
 
 #[cfg(all(test, feature = "interleave"))]
 use shuttle::sync as imp;
@@ -21,13 +18,13 @@ use std::sync::{OnceLock, PoisonError, TryLockError};
 
 use order::Rank;
 
-/// The order of the locks.
+/// The lock order.
 pub mod order {
-    /// A place in the order.
+    /// A position in the lock order.
     pub trait Rank {
-        /// Its rank: threads take locks in ascending order.
+        /// The lock's rank. Threads acquire locks in ascending rank order.
         const AT: u8;
-        /// Its name.
+        /// The lock's name, used in diagnostics.
         const NAME: &'static str;
     }
 
@@ -47,76 +44,75 @@ pub mod order {
         };
     }
 
-    // A thread takes these from the top down.
+    // Locks must be acquired in the order listed, from top to bottom.
     in_order! {
         /// The groups that this broker serves (`raft/node`).
         Serving,
-        /// The terms whose first entries were applied here, by group (`raft/node`).
+        /// The latest term whose first entry was applied, for each group (`raft/node`).
         Began,
-        /// How far followers of this broker are behind (`raft/node`).
+        /// The follower lag of the groups that this broker leads (`raft/node`).
         Lag,
-        /// The failure detector's random numbers (`raft/node`).
+        /// The failure detector's random number generator (`raft/node`).
         Draws,
-        /// The topic configs that a replica applies.
+        /// A replica's topic config.
         Config,
         /// Replies that wait until an entry is applied (`replica/proposals`).
         Parked,
-        /// What a partition's leader has proposed (`replica/leader`).
+        /// A partition leader's in-flight proposals (`replica/leader`).
         Leader,
-        /// The state of a partition, folded from its committed entries.
+        /// A partition's state machine.
         Partition,
-        /// The state of the cluster, folded from its committed entries.
+        /// The controller's state machine, which holds the cluster metadata.
         Controller,
         /// The failure detector.
         Liveness,
-        /// The state of a log's only writer.
+        /// The state of a log's single writer.
         Writer,
         /// Background work on a log's files (`log/background`).
         Background,
-        /// What readers and the writer of a log share.
+        /// The log state shared between readers and the writer.
         Log,
         /// The segments whose whole index is in memory.
         Loaded,
         /// The write-ahead log, held by the thread that recycles one of its files.
         WalRecycling,
-        /// Its files, held by the thread that writes a frame.
+        /// The write-ahead log's files, held by the thread that writes a frame.
         WalFiles,
-        /// The segments that it has records of.
+        /// The set of segments that have records in the write-ahead log.
         WalSegments,
         /// One segment.
         Segment,
         /// The journal's file, held by the thread that commits.
         JournalFile,
-        /// What the journal remembers, and what it still has to write.
+        /// The journal's in-memory state and pending writes.
         Journal,
-        /// The record of the broker's life, while it is written (`broker/identity`).
+        /// The file that records how the broker's run ended, held while it is written (`broker/identity`).
         Life,
         /// A disk's files by name.
         DiskNames,
-        /// Which of a disk's files are open, or mapped.
+        /// The set of a disk's files that are open or mapped.
         DiskOpen,
         /// A partition's watermarks.
         Watermarks,
         /// The fetch sessions.
         Sessions,
-        /// Any other lock: a thread that holds one takes no further lock.
+        /// Any other lock. A thread that holds a leaf lock must not acquire another lock.
         Leaf,
     }
 }
 
-/// Called with the name of what a panic has broken.
+/// A hook that is called with the name of the lock or task that failed.
 type OnBroken = Box<dyn Fn(&str) + Send + Sync>;
 
 static ON_BROKEN: OnceLock<OnBroken> = OnceLock::new();
 
-/// Sets what ends the process when a panic breaks something that the whole broker needs. Only the first call counts.
-/// Without a hook, the next thread that takes the lock panics, too.
+/// Sets the hook that terminates the process when a panic poisons a lock or kills an essential task. Only the first call has an effect. Without a hook, the next thread to acquire a poisoned lock panics too.
 pub fn on_broken(hook: OnBroken) {
     // A second broker in one process (`ottla dev`) sets the same hook.
     let _ = ON_BROKEN.set(hook);
 }
 
-/// Calls the hook of [`on_broken`].
+/// Reports an unrecoverable failure of `what` by calling the hook set with [`on_broken`].
 #[cold]
 pub fn broken(what: &str) {
     if let Some(hook) = ON_BROKEN.get() {
@@ -124,7 +120,7 @@ pub fn broken(what: &str) {
     }
 }
 
-/// Runs a task that the broker cannot do without: a panic in it ends the broker.
+/// Runs an essential task, and terminates the broker if the task panics.
 pub async fn end_broker_on_panic<T>(what: &'static str, task: impl Future<Output = T>) -> T {
     let ends = EndsBadly(what);
     let outcome = task.await;
@@ -132,7 +128,7 @@ pub async fn end_broker_on_panic<T>(what: &'static str, task: impl Future<Output
     outcome
 }
 
-/// Calls [`broken`] if a panic drops it, but not if its task is cancelled.
+/// A guard that calls [`broken`] if it is dropped during a panic, but not if its task is canceled.
 struct EndsBadly(&'static str);
 
 impl Drop for EndsBadly {
@@ -143,13 +139,13 @@ impl Drop for EndsBadly {
     }
 }
 
-/// Whether this thread holds a lock at `P`. Always false in release builds.
+/// Returns whether this thread holds a lock of rank `P`. Always `false` in release builds.
 #[must_use]
 pub fn holds<P: Rank>() -> bool {
     held::holds::<P>()
 }
 
-/// A mutex that stands at `P` in the order.
+/// A mutex with rank `P` in the lock order.
 pub struct Mutex<T, P = order::Leaf> {
     inner: imp::Mutex<T>,
     broken: AtomicBool,
@@ -157,15 +153,15 @@ pub struct Mutex<T, P = order::Leaf> {
 }
 
 impl<T, P: Rank> Mutex<T, P> {
-    /// A mutex over `value`.
+    /// Creates a mutex that guards `value`.
     pub fn new(value: T) -> Self {
         Self { inner: imp::Mutex::new(value), broken: AtomicBool::new(false), place: PhantomData }
     }
 
-    /// Waits for the lock.
+    /// Acquires the lock, blocking until it is available.
     ///
     /// # Panics
-    /// If a thread has panicked while it changed what the lock guards.
+    /// Panics if the lock is poisoned, meaning that a thread panicked while modifying the guarded value.
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T, P> {
         let held = held::take::<P>();
@@ -174,10 +170,10 @@ impl<T, P: Rank> Mutex<T, P> {
         MutexGuard { inner, broken: &self.broken, changed: false, _held: held }
     }
 
-    /// Takes the lock, unless another thread has it.
+    /// Acquires the lock without blocking. Returns `None` if another thread holds it.
     ///
     /// # Panics
-    /// As [`Mutex::lock`].
+    /// Panics if the lock is poisoned.
     #[track_caller]
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T, P>> {
         let held = held::take::<P>();
@@ -190,7 +186,7 @@ impl<T, P: Rank> Mutex<T, P> {
         Some(MutexGuard { inner, broken: &self.broken, changed: false, _held: held })
     }
 
-    /// Returns the guarded value without a lock: the caller owns the mutex.
+    /// Consumes the mutex and returns the guarded value.
     pub fn into_inner(self) -> T {
         self.inner.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
@@ -204,12 +200,12 @@ impl<T: Default, P: Rank> Default for Mutex<T, P> {
 
 impl<T, P> std::fmt::Debug for Mutex<T, P> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The value is left out: writing a log line must never take a lock.
+        // Omit the value, because logging must never acquire a lock.
         f.write_str("Mutex")
     }
 }
 
-/// A mutex that is held.
+/// The guard of a locked [`Mutex`].
 #[must_use]
 pub struct MutexGuard<'a, T, P: Rank = order::Leaf> {
     inner: imp::MutexGuard<'a, T>,
@@ -228,7 +224,7 @@ impl<T, P: Rank> Deref for MutexGuard<'_, T, P> {
 
 impl<T, P: Rank> DerefMut for MutexGuard<'_, T, P> {
     fn deref_mut(&mut self) -> &mut T {
-        // A change during a panic is complete: a second panic would abort the process.
+        // A change made during unwinding does not poison the lock. It always runs to completion, because a second panic would abort the process.
         self.changed |= !std::thread::panicking();
         &mut self.inner
     }
@@ -242,8 +238,7 @@ impl<T, P: Rank> Drop for MutexGuard<'_, T, P> {
     }
 }
 
-/// A readers-writer lock that stands at `P` in the order. A thread must not read it twice at once: a writer that waits
-/// in between would block both.
+/// A reader-writer lock with rank `P` in the lock order. A thread must not acquire the read lock recursively, because a writer that arrives between the two acquisitions would cause a deadlock.
 pub struct RwLock<T, P = order::Leaf> {
     inner: imp::RwLock<T>,
     broken: AtomicBool,
@@ -251,15 +246,15 @@ pub struct RwLock<T, P = order::Leaf> {
 }
 
 impl<T, P: Rank> RwLock<T, P> {
-    /// A lock over `value`.
+    /// Creates a lock that guards `value`.
     pub fn new(value: T) -> Self {
         Self { inner: imp::RwLock::new(value), broken: AtomicBool::new(false), place: PhantomData }
     }
 
-    /// Waits until no thread writes.
+    /// Acquires the read lock, blocking while another thread holds the write lock.
     ///
     /// # Panics
-    /// If a thread has panicked while it changed what the lock guards.
+    /// Panics if the lock is poisoned, meaning that a thread panicked while modifying the guarded value.
     #[track_caller]
     pub fn read(&self) -> ReadGuard<'_, T, P> {
         let held = held::take::<P>();
@@ -268,10 +263,10 @@ impl<T, P: Rank> RwLock<T, P> {
         ReadGuard { inner, _held: held }
     }
 
-    /// Waits until no other thread reads or writes.
+    /// Acquires the write lock, blocking while another thread holds the lock.
     ///
     /// # Panics
-    /// As [`RwLock::read`].
+    /// Panics if the lock is poisoned.
     #[track_caller]
     pub fn write(&self) -> WriteGuard<'_, T, P> {
         let held = held::take::<P>();
@@ -293,7 +288,7 @@ impl<T, P> std::fmt::Debug for RwLock<T, P> {
     }
 }
 
-/// A lock that is held for reading.
+/// The read guard of an [`RwLock`].
 #[must_use]
 pub struct ReadGuard<'a, T, P: Rank = order::Leaf> {
     inner: imp::RwLockReadGuard<'a, T>,
@@ -308,7 +303,7 @@ impl<T, P: Rank> Deref for ReadGuard<'_, T, P> {
     }
 }
 
-/// A lock that is held for writing.
+/// The write guard of an [`RwLock`].
 #[must_use]
 pub struct WriteGuard<'a, T, P: Rank = order::Leaf> {
     inner: imp::RwLockWriteGuard<'a, T>,
@@ -327,7 +322,7 @@ impl<T, P: Rank> Deref for WriteGuard<'_, T, P> {
 
 impl<T, P: Rank> DerefMut for WriteGuard<'_, T, P> {
     fn deref_mut(&mut self) -> &mut T {
-        // As for a mutex.
+        // A change made during unwinding always runs to completion, so it does not poison the lock.
         self.changed |= !std::thread::panicking();
         &mut self.inner
     }
@@ -341,7 +336,7 @@ impl<T, P: Rank> Drop for WriteGuard<'_, T, P> {
     }
 }
 
-/// Takes a lock, and notes where this thread waits if it is not free.
+/// Acquires a lock. If the lock is contended, records where this thread is waiting.
 #[cfg(not(all(test, feature = "interleave")))]
 #[track_caller]
 fn acquire<G>(at_once: impl FnOnce() -> imp::TryLockResult<G>, wait: impl FnOnce() -> imp::LockResult<G>) -> G {
@@ -355,7 +350,7 @@ fn acquire<G>(at_once: impl FnOnce() -> imp::TryLockResult<G>, wait: impl FnOnce
     }
 }
 
-/// A try would be one more step to explore.
+/// Acquires a lock without trying it first, because the extra step would add interleavings for the scheduler to explore.
 #[cfg(all(test, feature = "interleave"))]
 fn acquire<G>(_at_once: impl FnOnce() -> imp::TryLockResult<G>, wait: impl FnOnce() -> imp::LockResult<G>) -> G {
     wait().unwrap_or_else(PoisonError::into_inner)
@@ -363,7 +358,7 @@ fn acquire<G>(_at_once: impl FnOnce() -> imp::TryLockResult<G>, wait: impl FnOnc
 
 #[track_caller]
 fn check<P: Rank>(broken: &AtomicBool) {
-    assert!(!broken.load(Ordering::Relaxed), "a thread panicked while it changed what the lock {} guards", P::NAME);
+    assert!(!broken.load(Ordering::Relaxed), "the lock {} is poisoned: a thread panicked while modifying its data", P::NAME);
 }
 
 #[cold]
@@ -373,8 +368,7 @@ fn break_down<P: Rank>(broken: &AtomicBool) {
     self::broken(P::NAME);
 }
 
-/// Runs a test of threads in many interleavings: some drawn at random, others with few switches, which find faults that
-/// need one at the wrong moment.
+/// Runs a concurrency test under many thread interleavings. Uses random schedules as well as PCT schedules with few context switches, which find bugs that need a switch at one specific point.
 #[cfg(all(test, feature = "interleave"))]
 pub(crate) fn explore(run: impl Fn() + Send + Sync + Clone + 'static) {
     const RUNS: usize = 1_000;
@@ -400,24 +394,24 @@ mod held {
     #[cfg(all(test, feature = "interleave"))]
     use shuttle::thread_local;
 
-    /// A lock that this thread holds: its place, its name, and where it was taken.
+    /// A lock held by this thread: its rank, its name, and where it was acquired.
     type Taken = (u8, &'static str, &'static Location<'static>);
 
     thread_local! {
         static HELD: RefCell<Vec<Taken>> = const { RefCell::new(Vec::new()) };
     }
 
-    /// The note that a lock is held, until it is dropped.
+    /// A guard that records a lock as held until it is dropped.
     pub(super) struct Held<P: Rank>(PhantomData<P>, #[allow(dead_code)] super::threads::Noted);
 
-    /// Notes the lock at `P` as held before the thread waits for it, so that a wait out of order never begins.
+    /// Checks the lock order and records a lock of rank `P` as held. Called before blocking on the lock, so that a violation is reported before it can deadlock.
     #[track_caller]
     pub(super) fn take<P: Rank>() -> Held<P> {
         let here = Location::caller();
-        // Destructors may take locks even after the thread's own storage is gone.
+        // Use `try_with`, because destructors may take locks after thread-local storage is destroyed.
         let _ = HELD.try_with(|held| {
             if let Some(fault) = fault((P::AT, P::NAME, here), &held.borrow()) {
-                // A task could swallow a panic, and a test's `eprintln!` is kept back until the test ends.
+                // Write directly to stderr and abort, because a task could swallow a panic and the test harness captures `eprintln!` output.
                 let _ = writeln!(std::io::stderr(), "{fault}");
                 std::process::abort();
             }
@@ -430,7 +424,7 @@ mod held {
         HELD.try_with(|held| held.borrow().iter().any(|(at, ..)| *at == P::AT)).unwrap_or(false)
     }
 
-    /// Why a thread that holds `held` may not take a lock.
+    /// Returns a description of the violation if acquiring the lock while holding `held` would break the lock order.
     pub(super) fn fault((at, name, here): Taken, held: &[Taken]) -> Option<String> {
         let (_, above, there) = held.iter().find(|(held, ..)| *held >= at)?;
         Some(format!("lock-order: {name} is taken at {here} by a thread that has held {above} since {there}"))
@@ -478,7 +472,7 @@ mod tests {
         let above = [(leaf - 1, "Above", here)];
         assert_eq!(held::fault((leaf, "Leaf", here), &above), None);
         for at in [leaf - 1, leaf - 2] {
-            let fault = held::fault((at, "Other", here), &above).expect("it is out of order");
+            let fault = held::fault((at, "Other", here), &above).expect("the lock is acquired out of order");
             assert!(
                 fault.starts_with("lock-order: Other is taken at src/sync.rs:") && fault.contains("Above"),
                 "{fault}"
@@ -500,7 +494,7 @@ mod tests {
         };
         assert!(catch_unwind(AssertUnwindSafe(change)).is_err());
         let again = catch_unwind(AssertUnwindSafe(|| lock.lock().len()));
-        assert!(again.is_err(), "what is in it may be half changed");
+        assert!(again.is_err(), "the lock should be poisoned");
     }
 
     #[test]

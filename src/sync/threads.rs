@@ -1,6 +1,6 @@
-//! The locks that each thread holds or waits for, to report when the broker hangs.
+//! Tracks the locks that each thread holds or is waiting for, so that they can be reported when the broker hangs.
 //!
-//! This costs two plain stores for each lock. Only the thread itself writes its notes; others read them.
+//! Tracking costs two plain stores per lock acquisition. Each thread writes only its own record, and other threads only read it.
 
 use std::fmt::Write;
 use std::panic::Location;
@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use crossbeam_utils::atomic::AtomicCell;
 
-/// Where in the source a lock was taken.
+/// The source location at which a lock was acquired.
 type CallSite = AtomicCell<Option<&'static Location<'static>>>;
 
-/// Held locks that are noted of one thread; further ones are not.
+/// The maximum number of held locks tracked per thread. Additional locks are not tracked.
 const HELD_MAX: usize = 8;
 
 #[derive(Default)]
@@ -21,7 +21,7 @@ struct Notes {
     waits: CallSite,
 }
 
-/// All threads that have taken a lock and still run.
+/// The lock records of all running threads that have acquired a lock.
 static THREADS: Mutex<Vec<Weak<Notes>>> = Mutex::new(Vec::new());
 
 thread_local! {
@@ -35,14 +35,14 @@ thread_local! {
     };
 }
 
-/// A note that is removed when this is dropped.
+/// A guard that removes a held lock from the thread's record when dropped.
 pub(super) struct Noted(Option<usize>);
 
-/// Notes that this thread holds, or is about to take, the lock that its caller takes.
+/// Records that this thread holds, or is about to acquire, a lock at the caller's location.
 #[track_caller]
 pub(super) fn holds() -> Noted {
     let here = Location::caller();
-    // Destructors may take locks even after the thread's own storage is gone.
+    // Use `try_with`, because destructors may take locks after thread-local storage is destroyed.
     let at = NOTES.try_with(|notes| {
         let free = notes.held.iter().position(|held| held.load().is_none())?;
         notes.held[free].store(Some(here));
@@ -62,7 +62,7 @@ impl Drop for Noted {
 /// Marks its thread as waiting for a lock until it is dropped.
 pub(super) struct Waits;
 
-/// Notes that this thread waits for the lock that its caller takes.
+/// Records that this thread is waiting for a lock at the caller's location.
 #[track_caller]
 pub(super) fn waits() -> Waits {
     let here = Location::caller();
@@ -77,7 +77,7 @@ impl Drop for Waits {
 }
 
 impl Notes {
-    /// Where the thread took the locks that it holds.
+    /// Returns the source locations at which the thread acquired the locks that it holds.
     fn held(&self) -> Vec<&'static Location<'static>> {
         let waits = self.waits.load();
         self.held.iter().filter_map(AtomicCell::load).filter(|at| Some(*at) != waits).collect()
@@ -88,14 +88,14 @@ fn all() -> Vec<Arc<Notes>> {
     THREADS.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
 }
 
-/// The names of the threads that hold a lock.
+/// Returns the names of the threads that hold a lock.
 #[must_use]
 pub fn holders() -> Vec<String> {
     let holds = |notes: &Arc<Notes>| !notes.held().is_empty();
     all().iter().filter(|notes| holds(notes)).map(|notes| notes.name.clone()).collect()
 }
 
-/// A line for each thread that holds a lock or waits for one.
+/// Returns a report with one line for each thread that holds or is waiting for a lock.
 #[must_use]
 pub fn report() -> String {
     let mut out = String::new();
@@ -109,7 +109,7 @@ pub fn report() -> String {
             let _ = write!(out, " waits for the lock at {at}");
         }
         for at in held {
-            let _ = write!(out, ", holds that of {at}");
+            let _ = write!(out, ", holds the lock taken at {at}");
         }
     }
     out
@@ -130,19 +130,19 @@ mod tests {
             let first = wanted.lock();
             let waiting = std::thread::Builder::new().name("the-second".to_owned());
             let second = || {
-                tell.send(()).expect("it is waited for");
+                tell.send(()).expect("the receiver is waiting");
                 drop(wanted.lock());
             };
             waiting.spawn_scoped(scope, second).expect("a thread");
-            told.recv().expect("it has begun");
+            told.recv().expect("the second thread has started");
             while !report()
                 .lines()
                 .any(|line| line.contains("thread the-second waits for the lock at src/sync/threads.rs"))
             {
                 std::thread::yield_now();
             }
-            assert!(report().contains("holds that of src/sync/threads.rs"), "{}", report());
-            assert!(!holders().contains(&"the-second".to_owned()), "it has no lock yet");
+            assert!(report().contains("holds the lock taken at src/sync/threads.rs"), "{}", report());
+            assert!(!holders().contains(&"the-second".to_owned()), "the waiting thread holds no lock yet");
             drop(first);
         });
         drop(held.lock());
