@@ -1,4 +1,4 @@
-//! `ottla cluster can-stop`: admits one broker at a time to stop, and only if no partition loses its majority.
+//! `ottla cluster can-stop`: approves one broker at a time to stop, and only if no partition would lose its majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,13 +19,15 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long leaders may take to notice that the previous broker has missed records during a quick restart.
 const IN_SYNC_IS_STALE_FOR: Duration = Duration::from_secs(2);
 
-/// Check that a broker can be stopped without taking a partition offline, and reserve the stop for it.
+/// Check that a broker can be stopped without taking a partition offline.
+///
+/// On success the broker holds a cluster-wide lock, so no other broker is approved to stop at the same time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla cluster can-stop 2 --wait && systemctl restart ottla\n\n\
 One broker is admitted at a time. The admission ends when that broker has restarted, or after two minutes.\n\n\
-Exit codes: 0 the broker may stop (or is down already), 1 not now, 3 no broker answered, 4 no such broker.")]
+Exit codes: 0 the broker may stop (or is down already), 1 not safe to stop now, 3 no broker responded, 4 no such broker.")]
 pub struct Args {
-    /// The broker's id.
+    /// The broker id.
     #[arg(value_name = "BROKER", env = "OTTLA_BROKER_ID", value_parser = value::number(0, i32::MAX))]
     broker: i32,
     /// Retry until the broker is admitted.
@@ -34,7 +36,7 @@ pub struct Args {
     /// Retry for at most this many seconds. Implies --wait.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     wait_timeout: Option<Duration>,
-    /// Accept that partitions with one or two replicas go offline: they cannot keep a majority.
+    /// Allow partitions with one or two replicas to go offline, since they cannot keep a majority.
     #[arg(long)]
     allow_offline: bool,
     #[command(flatten)]
@@ -45,13 +47,13 @@ pub struct Args {
 enum Verdict {
     Admitted,
     IsDown,
-    /// Waiting may help.
+    /// The broker cannot stop now, but a retry may succeed.
     NotNow(String),
     Never(String),
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let mut reason = String::from("no broker has answered");
+    let mut reason = String::from("no broker has responded");
     let waiting = retry(args, &mut reason);
     match args.wait_timeout {
         None => waiting.await,
@@ -66,7 +68,7 @@ fn refusal(args: &Args, problem: String) -> Failure {
     Failure::Data { what: format!("broker {} cannot stop", args.broker), problem }
 }
 
-/// Keeps the latest reason for waiting in `reason`.
+/// Checks whether the broker can stop, retrying if `--wait` is set. Stores the latest reason for waiting in `reason`.
 async fn retry(args: &Args, reason: &mut String) -> Result<(), Failure> {
     let (mut client, waits) = (None, args.wait || args.wait_timeout.is_some());
     loop {
@@ -86,7 +88,7 @@ async fn retry(args: &Args, reason: &mut String) -> Result<(), Failure> {
     }
 }
 
-/// Keeps the client for the next attempt, unless this one fails.
+/// Runs one attempt, connecting first if necessary. The client is kept for the next attempt unless this attempt fails.
 async fn connect_and_attempt(kept: &mut Option<Client>, args: &Args) -> Result<Verdict, Failure> {
     let mut client = match kept.take() {
         Some(client) => client,
@@ -101,10 +103,11 @@ async fn connect_and_attempt(kept: &mut Option<Client>, args: &Args) -> Result<V
 }
 
 async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
-    // First without the lock, so that a broker that has to wait does not hold up one that could stop.
+    // Check without the lock first, so that a broker that has to wait does not block one that could stop.
     if let verdict @ (Verdict::IsDown | Verdict::NotNow(_) | Verdict::Never(_)) = check(client, args).await? {
         return Ok(verdict);
     }
+
     let settled = Instant::now() + IN_SYNC_IS_STALE_FOR;
     let lock = match stop_lock::acquire(client, args.broker).await? {
         Ok(lock) => lock,
@@ -129,7 +132,7 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     let Some(broker) = brokers.iter().find(|it| it.broker_id == args.broker) else {
         return Err(Failure::NotFound(format!("the cluster has no broker {}", args.broker)));
     };
-    // A broker without a controller may be the one that is cut off, and wrong about the others.
+    // Require a controller: a broker without one may be cut off from the cluster and report stale state for the others.
     let controller = controller(client).await?;
     if broker.is_fenced {
         return Ok(Verdict::IsDown);
@@ -159,7 +162,7 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     Ok(judge(&quorums, args.broker, &up, args.allow_offline))
 }
 
-/// The names of the partitions that a broker itself reports as offline on it.
+/// Returns the names of the partitions whose local replicas `broker` reports as offline.
 async fn offline_on(client: &mut Client, broker: i32) -> Result<Vec<String>, ClientError> {
     let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
     let all = client.ask_broker(broker, &request).await?.topics.into_iter().flat_map(of_metadata);
@@ -188,7 +191,7 @@ fn judge(quorums: &[Quorum], broker: i32, up: &BTreeSet<i32>, allow_offline: boo
     if !small.is_empty() && !allow_offline {
         let names = list(&small);
         return Verdict::Never(format!(
-            "{names} would go offline, with fewer than three replicas: add replicas, or give --allow-offline"
+            "{names} would go offline, with fewer than three replicas: add replicas, or pass --allow-offline"
         ));
     }
 
@@ -222,7 +225,7 @@ async fn controller(client: &mut Client) -> Result<Quorum, ClientError> {
     Ok(quorum)
 }
 
-/// During a reassignment, both the old and the new replicas need a majority.
+/// Returns the quorums of all partitions. A partition that is being reassigned has two, because both the old and the new replica set need a majority.
 async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientError> {
     let all = partitions(client).await?;
     let moves = under_way(client).await?;
@@ -239,7 +242,7 @@ async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientErr
             quorums.push(quorum);
             continue;
         };
-        // A broker with an emptied disk is in both lists: it stays a voter, and is not in sync.
+        // A broker whose disk was wiped is in both lists: it remains a voter but is not in sync.
         for (without, unless) in [(adding, removing), (removing, adding)] {
             let voters =
                 quorum.voters.iter().filter(|it| !without.contains(it) || unless.contains(it)).copied().collect();

@@ -8,38 +8,37 @@ use crate::cli::value::{self, for_shell};
 use crate::config::{HostPort, lenient};
 use crate::security::tls::server_name;
 
-/// Make a small authority, certificates for brokers and clients, and a password for the user admin.
+/// Generate a CA, broker and client certificates, and a password for the admin user.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla cluster certs --dir certs\n  \
 ottla cluster certs --dir certs --broker 1=kafka-1.example.com,10.0.0.1 --broker 2=kafka-2.example.com\n  \
 ottla cluster certs --dir certs --client billing\n\n\
-Run again, it makes new certificates of the same authority; brokers take them up without a restart. With nothing but \
---dir it renews those of all brokers. ca.key, ca.crt, admin.password and admin.properties are never replaced.")]
+Running the command again issues new certificates from the same CA; brokers load them without a restart. With only \
+--dir, it renews the certificates of all brokers. ca.key, ca.crt, admin.password and admin.properties are never replaced.")]
 pub struct Args {
-    /// Where the files go. Keep it safe: with ca.key, a reader can make certificates.
+    /// The output directory. Keep it private: anyone who can read ca.key can issue certificates.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// A broker's id, and the names and addresses by which clients reach it; may be repeated. Left out in a new
-    /// directory: 1=localhost,127.0.0.1.
+    /// A broker id and the host names and addresses that clients use to reach the broker; may be repeated. Default for a new directory: 1=localhost,127.0.0.1.
     #[arg(long, value_name = "ID=HOSTS", num_args = 1.., value_parser = broker)]
     broker: Vec<(i32, Vec<String>)>,
-    /// A client, whose certificate gets the subject CN=NAME; may be repeated.
+    /// Issue a client certificate with the subject CN=NAME; may be repeated.
     #[arg(long, value_name = "NAME", num_args = 1.., value_parser = client)]
     client: Vec<String>,
-    /// For how many days the certificates are valid.
+    /// The validity period of the certificates, in days.
     #[arg(long, default_value_t = DAYS, value_parser = value::number(1, AUTHORITY_DAYS))]
     days: u16,
 }
 
 fn broker(text: &str) -> Result<(i32, Vec<String>), String> {
-    let (id, hosts) = lenient::unquoted(text).split_once('=').ok_or("ID=HOST is wanted, like 1=kafka-1.example.com")?;
+    let (id, hosts) = lenient::unquoted(text).split_once('=').ok_or("expected ID=HOST, like 1=kafka-1.example.com")?;
     let host = |host: &str| {
         let host = host.trim_matches(['[', ']']);
         let checked = server_name(host.strip_prefix("*.").unwrap_or(host));
-        checked.map(|_| host.to_owned()).map_err(|why| format!("{why}; a certificate has no ports"))
+        checked.map(|_| host.to_owned()).map_err(|why| format!("{why}; certificate host names do not include a port"))
     };
     match lenient::list(hosts).into_iter().map(host).collect::<Result<Vec<_>, _>>()? {
-        none if none.is_empty() => Err("a host is wanted behind the =".to_owned()),
+        none if none.is_empty() => Err("expected a host after the =".to_owned()),
         hosts => Ok((value::number(0, i32::MAX)(id)?, hosts)),
     }
 }
@@ -47,7 +46,7 @@ fn broker(text: &str) -> Result<(i32, Vec<String>), String> {
 fn client(text: &str) -> Result<String, String> {
     let name = value::user(text)?;
     match name.contains(['/', '=', ',']) {
-        true => Err("a name without / = and , is wanted: CN= is put before it".to_owned()),
+        true => Err("expected a name without '/', '=' or ',': the CN= prefix is added automatically".to_owned()),
         false => Ok(name),
     }
 }
@@ -55,12 +54,12 @@ fn client(text: &str) -> Result<String, String> {
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let is_repeated = |id: &i32| args.broker.iter().filter(|(other, _)| other == id).count() > 1;
     if let Some(id) = args.broker.iter().map(|(id, _)| *id).find(is_repeated) {
-        return Err(Failure::Usage(format!("broker {id} is named twice: put commas between its hosts")));
+        return Err(Failure::Usage(format!("broker {id} is specified twice: separate its hosts with commas")));
     }
-    print_text(&make(args).map_err(|problem| Failure::Data { what: "making certificates".to_owned(), problem })?)
+    print_text(&make(args).map_err(|problem| Failure::Data { what: "generating certificates".to_owned(), problem })?)
 }
 
-/// Returns what the operator is told.
+/// Writes the certificates and the admin profile, and returns the setup instructions to print.
 fn make(args: &Args) -> Result<String, String> {
     let (directory, mut brokers) = (Directory::open(&args.dir)?, args.broker.clone());
     if brokers.is_empty() {
@@ -70,12 +69,13 @@ fn make(args: &Args) -> Result<String, String> {
             _ => Vec::new(),
         };
     }
+
     let toml = |prefix: &str, path: &Path| toml::Value::from(format!("{prefix}{}", path.display()));
     let mut text = String::new();
     for (id, hosts) in &brokers {
         directory.broker(*id, hosts, args.days)?;
         text += &format!(
-            "# Broker {id}, for {}. Copy this directory and the password to it, and put into its configuration:\n\
+            "# Broker {id}, for {}. Copy this directory and the password file to the broker, and add to its configuration:\n\
              kafka.protocol = \"SASL_SSL\"\ntls.dir = {}\nsecurity.admin_password = {}\n\n",
             hosts.join(", "),
             toml("", &directory.of_broker(*id)),
@@ -85,8 +85,9 @@ fn make(args: &Args) -> Result<String, String> {
     for name in &args.client {
         let files = directory.client(name, args.days)?;
         text +=
-            &format!("# Client {name}, in ACLs User:CN={name}: tls.crt, tls.key and ca.crt in {}\n\n", files.display());
+            &format!("# Client {name}, ACL principal User:CN={name}: tls.crt, tls.key and ca.crt in {}\n\n", files.display());
     }
+
     if !directory.profile().exists() {
         let first_names = brokers.iter().filter_map(|(_, hosts)| hosts.iter().find(|host| !host.starts_with('*')));
         let addresses: Vec<String> = first_names.map(|host| HostPort::new(host, DEFAULT_PORT).to_string()).collect();
@@ -95,6 +96,6 @@ fn make(args: &Args) -> Result<String, String> {
     let profile = for_shell(&directory.profile().to_string_lossy());
     Ok(text
         + &format!(
-            "# For commands as admin; see that its bootstrap.servers has the right ports:\n#   export OTTLA_PROFILE={profile}\n"
+            "# To run commands as admin (check the ports in the profile's bootstrap.servers):\n#   export OTTLA_PROFILE={profile}\n"
         ))
 }

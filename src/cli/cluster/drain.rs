@@ -14,26 +14,27 @@ use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource,
 
 pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
-/// The time between two looks of `--wait`.
+/// The polling interval of `--wait`.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Move everything that a broker holds to the others, a few partitions at a time; it gets nothing new until that is
-/// undone.
+/// Move all replicas off a broker.
+///
+/// Partitions are reassigned a few at a time. The broker receives no new replicas until the drain is undone.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla cluster drain 3 --wait\n  ottla cluster drain 3 --undo\n\n\
-The broker may be running or gone for good. Clients do not notice but for a moment for each partition that it leads. When it is empty, \
-`ottla cluster remove` takes it out of the cluster.\n\nExit codes: 0 done, 1 refused, 3 no broker answered.")]
+The broker may be running or permanently lost. Clients see only a brief pause for each partition that it leads. Once it is empty, \
+remove it from the cluster with `ottla cluster remove`.\n\nExit codes: 0 success, 1 rejected, 3 no broker responded.")]
 pub struct Args {
-    /// The broker's id.
+    /// The broker id.
     #[arg(value_name = "BROKER", value_parser = value::number(0, i32::MAX))]
     broker: i32,
-    /// Let the broker keep what it has, and get its share again.
+    /// Cancel the drain: the broker keeps its remaining replicas and is assigned replicas again.
     #[arg(long)]
     undo: bool,
-    /// End when the broker is empty, and say now and then how much is left.
+    /// Wait until the broker is empty, printing progress.
     #[arg(short, long, conflicts_with = "undo")]
     wait: bool,
-    /// Only say whether it would work.
+    /// Validate the request without changing anything.
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
     #[command(flatten)]
@@ -46,6 +47,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if !args.wait {
         return Ok(());
     }
+
     let mut said = None;
     loop {
         match look(&mut client).await {

@@ -1,4 +1,4 @@
-//! Judges whether a cluster is healthy, from what one of its brokers reports.
+//! Evaluates the health of a cluster from the state that one of its brokers reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,42 +7,42 @@ use serde_json::{Value, json};
 use super::upgrade::Levels;
 use crate::protocol::messages::DescribeClusterResponse;
 
-/// A partition as a broker describes it.
+/// The state of a partition, as reported by a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Partition {
     pub(in crate::cli) topic: String,
     pub(in crate::cli) partition: i32,
-    /// The broker that leads it, or -1.
+    /// The leader's broker id, or -1 if the partition has no leader.
     pub(in crate::cli) leader: i32,
     pub(in crate::cli) replicas: Vec<i32>,
     pub(in crate::cli) in_sync: Vec<i32>,
     pub(in crate::cli) offline: Vec<i32>,
-    /// How many offsets the replicas that are not in sync lack, by broker, as far as it is known.
+    /// The lag of each out-of-sync replica in offsets, by broker id. Replicas whose lag is unknown are omitted.
     pub(in crate::cli) lag: BTreeMap<i32, i64>,
 }
 
-/// A partition whose replicas are moving.
+/// An ongoing partition reassignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Move {
     pub(in crate::cli) topic: String,
     pub(in crate::cli) partition: i32,
-    /// The brokers that get a replica.
+    /// The brokers that gain a replica.
     pub(in crate::cli) adding: Vec<i32>,
-    /// The brokers that lose theirs.
+    /// The brokers that lose a replica.
     pub(in crate::cli) removing: Vec<i32>,
 }
 
-/// The moves in a cluster.
+/// The ongoing reassignments and broker drains of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::cli) struct Moves {
     pub(in crate::cli) under_way: Vec<Move>,
-    /// The brokers that are drained.
+    /// The brokers that are marked for draining.
     pub(in crate::cli) drained: Vec<i32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::cli) struct Broker {
-    /// Where clients connect, if the cluster lists the broker.
+    /// The advertised client address, or `None` if the cluster does not list the broker.
     pub(in crate::cli) address: Option<String>,
     pub(in crate::cli) rack: Option<String>,
     pub(in crate::cli) is_up: bool,
@@ -52,7 +52,7 @@ pub(in crate::cli) struct Broker {
     pub(in crate::cli) replicas: usize,
 }
 
-/// The state of a cluster, and what is wrong with it.
+/// The state of a cluster and its health problems.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Health {
     pub(in crate::cli) cluster_id: String,
@@ -61,19 +61,19 @@ pub(in crate::cli) struct Health {
     pub(in crate::cli) brokers: BTreeMap<i32, Broker>,
     pub(in crate::cli) topics: usize,
     pub(in crate::cli) partitions: usize,
-    /// Partitions that no running broker leads.
+    /// Partitions that have no leader, or whose leader is offline.
     pub(in crate::cli) leaderless: Vec<Partition>,
-    /// Partitions that have a leader, but a replica that is away or behind.
+    /// Partitions that have a leader and at least one offline or lagging replica.
     pub(in crate::cli) under_replicated: Vec<Partition>,
     pub(in crate::cli) moving: Vec<Move>,
-    /// Topics with two replicas: they take no writes while either broker is away.
+    /// Topics with two replicas, which reject writes while either broker is offline.
     two_replicas: BTreeSet<String>,
-    /// `None` if the cluster has no levels.
+    /// The current and newest supported cluster version, or `None` if the cluster does not report them.
     pub(in crate::cli) levels: Option<Levels>,
 }
 
 impl Health {
-    /// Judges what a broker said of its cluster.
+    /// Computes the cluster's health from the brokers, partitions and reassignments that a broker reported.
     pub(in crate::cli) fn of(cluster: &DescribeClusterResponse, mut all: Vec<Partition>, moves: Moves) -> Self {
         let mut brokers: BTreeMap<i32, Broker> = BTreeMap::new();
         for broker in &cluster.brokers {
@@ -87,25 +87,27 @@ impl Health {
         }
         for partition in &all {
             for replica in &partition.replicas {
-                // A broker that holds replicas and is not listed is away.
+                // A broker that holds replicas but is not listed counts as offline.
                 brokers.entry(*replica).or_default().replicas += 1;
             }
             if let Some(leader) = brokers.get_mut(&partition.leader) {
                 leader.leaders += 1;
             }
         }
+
         all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let topics: BTreeSet<&str> = all.iter().map(|partition| partition.topic.as_str()).collect();
         let (topics, partitions) = (topics.len(), all.len());
         let two_replicas = all.iter().filter(|it| it.replicas.len() == 2).map(|it| it.topic.clone()).collect();
         let is_led = |partition: &Partition| brokers.get(&partition.leader).is_some_and(|leader| leader.is_up);
         let (led, leaderless): (Vec<_>, Vec<_>) = all.into_iter().partition(is_led);
-        // A replica that is being added is not missing yet.
+        // A replica that a reassignment is still adding does not make the partition under-replicated.
         let is_added = |it: &Partition, broker: &i32| {
             let of = |moved: &&Move| moved.topic == it.topic && moved.partition == it.partition;
             moves.under_way.iter().find(of).is_some_and(|moved| moved.adding.contains(broker))
         };
         let lacks = |it: &Partition| it.missing().any(|broker| !is_added(it, &broker));
+
         Self {
             cluster_id: cluster.cluster_id.to_string(),
             controller: (cluster.controller_id >= 0).then_some(cluster.controller_id),
@@ -120,14 +122,14 @@ impl Health {
         }
     }
 
-    /// Describes topics with two replicas, which are no fault yet. Names at most `limit` of them.
+    /// Returns a warning that names at most `limit` topics with two replicas. Such topics do not make the cluster unhealthy.
     pub(in crate::cli) fn warning(&self, limit: usize) -> Option<String> {
         let number = self.two_replicas.len();
         let named = self.two_replicas.iter().take(limit).map(String::as_str).collect::<Vec<_>>().join(", ");
         let more = if number > limit { format!(" and {} more", number - limit) } else { String::new() };
         (number > 0).then(|| {
             format!(
-                "Two replicas: {number} of {} topics take no writes while either broker is away; three replicas go on without one\n{named}{more}\n",
+                "Two replicas: {number} of {} topics reject writes while either broker is offline; three replicas tolerate one failure\n{named}{more}\n",
                 self.topics
             )
         })
@@ -141,11 +143,11 @@ impl Health {
         self.problems().is_empty()
     }
 
-    /// What is wrong, the worst first.
+    /// Returns the cluster's problems, most severe first.
     pub(in crate::cli) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.controller.is_none() {
-            problems.push("nobody decides for the cluster (no controller)".to_owned());
+            problems.push("no active controller".to_owned());
         }
         let mut count = |number: usize, one: &str, many: &str| match number {
             0 => {}
@@ -155,13 +157,13 @@ impl Health {
         count(self.leaderless.len(), "partition without a leader", "partitions without a leader");
         count(self.under_replicated.len(), "partition under-replicated", "partitions under-replicated");
         let away = self.brokers.values().filter(|broker| !broker.is_up).count();
-        count(away, "broker is not there", "brokers are not there");
+        count(away, "broker is offline", "brokers are offline");
         let full = self.brokers.iter().filter(|(_, broker)| broker.is_disk_full);
         problems.extend(full.map(|(id, _)| format!("disk full on broker {id}")));
         problems
     }
 
-    /// The lines above the table of brokers.
+    /// Returns the summary lines that are printed above the broker table.
     pub(in crate::cli) fn summary(&self) -> String {
         let problems = self.problems();
         let health =
@@ -171,9 +173,9 @@ impl Health {
         let level = match self.levels {
             None => String::new(),
             Some(Levels { now, newest }) if now < newest => {
-                format!("Level       {now} (`ottla cluster upgrade` raises it to {newest})\n")
+                format!("Version     {now} (`ottla cluster upgrade` raises it to {newest})\n")
             }
-            Some(Levels { now, .. }) => format!("Level       {now}\n"),
+            Some(Levels { now, .. }) => format!("Version     {now}\n"),
         };
         format!(
             "Cluster     {cluster_id}\n{level}Controller  {controller}\nTopics      {topics}\nPartitions  {partitions}\nHealth      {health}\n\n"
@@ -186,7 +188,7 @@ impl Health {
             let state = match (broker.is_up, broker.is_disk_full) {
                 (true, false) => "up",
                 (true, true) => "up, disk full",
-                (false, _) => "not there",
+                (false, _) => "offline",
             };
             let state = match (broker.is_drained, broker.replicas) {
                 (false, _) => state.to_owned(),
@@ -199,7 +201,7 @@ impl Health {
         self.brokers.iter().map(row).collect()
     }
 
-    /// Returns everything as JSON, with at most `limit` entries in each list.
+    /// Returns the health report as JSON, with at most `limit` entries in each list of partitions or topics.
     pub(in crate::cli) fn json(&self, limit: usize) -> Value {
         let broker = |(id, broker): (&i32, &Broker)| {
             json!({"broker": id, "address": broker.address, "rack": broker.rack, "is_up": broker.is_up,
@@ -236,7 +238,7 @@ impl Move {
 }
 
 impl Partition {
-    /// The brokers whose replicas are away or behind.
+    /// Returns the brokers whose replicas are offline or out of sync.
     pub(in crate::cli) fn missing(&self) -> impl Iterator<Item = i32> {
         let is_missing = |broker: &&i32| !self.in_sync.contains(broker) || self.offline.contains(broker);
         self.replicas.iter().filter(is_missing).copied()
@@ -246,8 +248,8 @@ impl Partition {
         let list = |brokers: &[i32]| brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let leader = if self.leader < 0 { "-".to_owned() } else { self.leader.to_string() };
         let missing = self.missing().map(|broker| match self.lag.get(&broker) {
-            _ if self.offline.contains(&broker) => format!("{broker} away"),
-            Some(offsets) => format!("{broker} lacks {offsets}"),
+            _ if self.offline.contains(&broker) => format!("{broker} offline"),
+            Some(offsets) => format!("{broker} behind by {offsets}"),
             None => format!("{broker} behind"),
         });
         let missing = missing.collect::<Vec<_>>().join(", ");
@@ -306,12 +308,12 @@ mod tests {
         let health = Health::of(&cluster(2, &[(1, false), (2, false)]), all, Moves::default());
         assert_eq!(
             health.problems(),
-            ["2 partitions without a leader", "1 partition under-replicated", "1 broker is not there"]
+            ["2 partitions without a leader", "1 partition under-replicated", "1 broker is offline"]
         );
-        assert_eq!(health.broker_rows()[2], ["3", "-", "-", "1", "3", "not there"].map(ToOwned::to_owned));
+        assert_eq!(health.broker_rows()[2], ["3", "-", "-", "1", "3", "offline"].map(ToOwned::to_owned));
         let leaderless: Vec<i32> = health.leaderless.iter().map(|it| it.partition).collect();
-        assert_eq!(leaderless, [1, 2], "a leader that is not there does not lead");
-        assert_eq!(health.leaderless[1].row(), ["t", "2", "-", "1,2,3", "1,2", "3 away"].map(ToOwned::to_owned));
+        assert_eq!(leaderless, [1, 2], "a partition whose leader is offline counts as leaderless");
+        assert_eq!(health.leaderless[1].row(), ["t", "2", "-", "1,2,3", "1,2", "3 offline"].map(ToOwned::to_owned));
         let json = health.json(1);
         assert_eq!((&json["leaderless_partitions"], json["leaderless"].as_array().map(Vec::len)), (&json!(2), Some(1)));
         assert_eq!(json["under_replicated"][0]["offline"], json!([3]));
@@ -321,10 +323,10 @@ mod tests {
     #[test]
     fn a_cluster_without_a_controller_or_with_a_fenced_broker_is_not_healthy() {
         let nobody = Health::of(&cluster(-1, &[(1, false)]), Vec::new(), Moves::default());
-        assert_eq!(nobody.problems(), ["nobody decides for the cluster (no controller)"]);
+        assert_eq!(nobody.problems(), ["no active controller"]);
         assert_eq!(nobody.json(1)["controller"], Value::Null);
         let fenced = Health::of(&cluster(1, &[(1, false), (2, true)]), Vec::new(), Moves::default());
-        assert_eq!(fenced.problems(), ["1 broker is not there"]);
+        assert_eq!(fenced.problems(), ["1 broker is offline"]);
     }
 
     #[test]
@@ -332,7 +334,7 @@ mod tests {
         let mut behind = Partition { offline: Vec::new(), ..partition(0, 1, &[1, 3]) };
         assert_eq!(behind.row()[5], "2 behind");
         behind.lag.insert(2, 1523);
-        assert_eq!((behind.row()[5].as_str(), &behind.json()["lag"]), ("2 lacks 1523", &json!({"2": 1523})));
+        assert_eq!((behind.row()[5].as_str(), &behind.json()["lag"]), ("2 behind by 1523", &json!({"2": 1523})));
         let health = Health::of(&cluster(1, &[(1, false), (2, false), (3, false)]), vec![behind], Moves::default());
         assert_eq!(health.problems(), ["1 partition under-replicated"]);
     }
@@ -345,7 +347,7 @@ mod tests {
         assert!(health.is_healthy());
         let json = health.json(1);
         assert_eq!((&json["two_replica_topics"], &json["two_replicas"]), (&json!(2), &json!(["a"])));
-        let warning = health.warning(1).expect("there are two");
+        let warning = health.warning(1).expect("two topics have two replicas");
         assert!(
             warning.starts_with("Two replicas: 2 of 3 topics") && warning.ends_with("\na and 1 more\n"),
             "{warning}"
@@ -359,13 +361,13 @@ mod tests {
         let brokers = cluster(1, &[(1, false), (2, false), (3, true), (4, false)]);
         let moves = Moves { under_way, drained: vec![3, 4] };
         let health = Health::of(&brokers, vec![moving], moves);
-        assert_eq!(health.problems(), ["1 broker is not there"]);
-        assert_eq!(health.broker_rows()[2][5], "not there, draining");
+        assert_eq!(health.problems(), ["1 broker is offline"]);
+        assert_eq!(health.broker_rows()[2][5], "offline, draining");
         assert_eq!(health.moving[0].row(), ["t", "0", "4", "3"].map(ToOwned::to_owned));
         let json = health.json(20);
         assert_eq!(json["moving"], json!([{"topic": "t", "partition": 0, "adding": [4], "removing": [3]}]));
         assert_eq!((&json["moving_partitions"], health.replicas_on(3)), (&json!(1), 1));
         let empty = Health::of(&brokers, Vec::new(), Moves { drained: vec![3], ..Moves::default() });
-        assert_eq!(empty.broker_rows()[2][5], "not there, drained");
+        assert_eq!(empty.broker_rows()[2][5], "offline, drained");
     }
 }

@@ -1,4 +1,4 @@
-//! `ottla cluster ...`: the cluster as a whole.
+//! `ottla cluster ...`: cluster administration commands.
 
 mod can_stop;
 mod certs;
@@ -18,7 +18,7 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// Look at the cluster as a whole, take brokers out of it, and make its certificates.
+/// Inspect and manage the cluster, its brokers and its certificates.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]

@@ -14,18 +14,18 @@ use crate::protocol::messages::UnregisterBrokerRequest;
 const LOOKS: u32 = 6;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Take a broker out of the cluster for good, once it is empty and stopped.
+/// Permanently remove a drained, stopped broker from the cluster.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla cluster drain 3 --wait && ottla cluster remove 3 --force\n  ottla cluster remove 3\n\n\
-Its id may be used again, by a broker with an empty data directory; one that comes back with its old directory is refused.\n\n\
-Exit codes: 0 removed, 1 refused, 3 no broker answered."
+The id can be reused by a broker with an empty data directory. A broker that returns with the old directory is rejected.\n\n\
+Exit codes: 0 removed, 1 rejected, 3 no broker responded."
 )]
 pub struct Args {
-    /// The broker's id.
+    /// The broker id.
     #[arg(value_name = "BROKER", value_parser = value::number(0, i32::MAX))]
     broker: i32,
-    /// Also if it is running: it stops by itself then. It must be drained all the same.
+    /// Remove the broker even if it is running, which makes it shut down. The broker must still be drained first.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         return Err(refused(
             args.broker,
             ErrorCode::POLICY_VIOLATION,
-            Some("it is running: stop it first, or say --force, and it stops by itself".to_owned()),
+            Some("the broker is running: stop it first, or pass --force to make it shut down".to_owned()),
         ));
     }
     let response = client.ask_controller(&UnregisterBrokerRequest { broker_id: args.broker }).await?;
@@ -48,7 +48,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether a broker is running. Looks several times, since a stop is noticed only a moment later.
+/// Returns whether a broker is running. Polls several times, because the cluster takes a moment to notice that a broker has stopped.
 async fn is_running(client: &mut Client, broker: i32) -> Result<bool, Failure> {
     for _ in 0..LOOKS {
         let cluster = describe(client).await?;

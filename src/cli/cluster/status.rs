@@ -25,37 +25,39 @@ use crate::protocol::messages::{
     DescribeTopicPartitionsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
 };
 
-/// DescribeConfigs' and AlterConfigs' number for brokers.
+/// The resource type of a broker in DescribeConfigs and AlterConfigs.
 pub(in crate::cli) const BROKER_RESOURCE: i8 = 4;
-/// The time between two looks of `--watch`.
+/// The polling interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
 /// How long a broker may take to report its free space.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
-/// DescribeCluster's number for the endpoints of brokers.
+/// The DescribeCluster endpoint type for brokers.
 const BROKERS: i8 = 1;
-/// ListOffsets's numbers for the end of a log, and for the replica of the broker that is asked, leader or not.
+/// The ListOffsets timestamp that requests the end of the log.
 const LATEST: i64 = -1;
+/// The ListOffsets replica id that queries the receiving broker's own replica, even if it is a follower.
 const THIS_REPLICA: i32 = -2;
 
-/// Show whether the cluster is well: its brokers, partitions without a leader or with replicas missing, and replicas on
-/// the move.
+/// Show cluster health.
+///
+/// Lists the brokers, leaderless and under-replicated partitions, and ongoing reassignments.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla cluster status\n  ottla cluster status --watch\n  ottla cluster status --watch --exit-when-healthy\n  \
 ottla cluster status --format json\n\n\
-Exit codes: 0 healthy, 1 not healthy, 2 wrong arguments, 3 no broker answered. With --watch and --format json each look is one line."
+Exit codes: 0 healthy, 1 not healthy, 2 invalid arguments, 3 no broker responded. With --watch and --format json, each update is printed as one line."
 )]
 pub struct Args {
-    /// Look again every two seconds, until Ctrl-C.
+    /// Refresh every two seconds until Ctrl-C.
     #[arg(short, long)]
     watch: bool,
-    /// End, with 0, as soon as the cluster is healthy.
+    /// Exit with code 0 as soon as the cluster is healthy.
     #[arg(short, long, requires = "watch")]
     exit_when_healthy: bool,
-    /// Name so many partitions at most that lack a leader, and so many that lack replicas; all of them are counted.
+    /// The maximum number of partitions to show in each list. The totals include all partitions.
     #[arg(long, value_name = "PARTITIONS", default_value_t = 20, value_parser = value::number(0, usize::MAX))]
     limit: usize,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -72,7 +74,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if health.is_healthy() { Ok(()) } else { Err(Failure::Unhealthy) }
 }
 
-/// Prints the cluster's state again and again. Goes on after errors that may pass.
+/// Prints the cluster's health periodically. Continues after retriable errors.
 async fn watch(args: &Args) -> Result<(), Failure> {
     let mut client = None;
     loop {
@@ -103,7 +105,7 @@ async fn look_with(kept: &mut Option<Client>, args: &Args) -> Result<Health, Fai
     Ok(health)
 }
 
-/// Returns the cluster's state, with the lag of those replicas that will be shown as behind.
+/// Returns the cluster's health, including full disks and the replica lag of the first `limit` under-replicated partitions.
 pub(in crate::cli) async fn measured(client: &mut Client, limit: usize) -> Result<Health, ClientError> {
     let mut health = look(client).await?;
     let shown = health.under_replicated.len().min(limit);
@@ -112,7 +114,7 @@ pub(in crate::cli) async fn measured(client: &mut Client, limit: usize) -> Resul
     Ok(health)
 }
 
-/// Asks each running broker for its free space. One that does not answer, or refuses, is not marked.
+/// Queries each running broker for its free space and flags full disks. A broker that fails to respond or returns an error is not flagged.
 async fn find_full_disks(client: &mut Client, health: &mut Health) {
     let up = health.brokers.iter().filter(|(_, broker)| broker.is_up);
     let requests = up.map(|(id, _)| (*id, DescribeLogDirsRequest { topics: Some(Vec::new()) })).collect();
@@ -127,13 +129,14 @@ async fn find_full_disks(client: &mut Client, health: &mut Health) {
     }
 }
 
-/// Asks leaders, and the replicas behind them, for the ends of their logs. Without an answer the lag is unknown.
+/// Computes replica lag from the log end offsets of the leaders and their out-of-sync followers. The lag stays unknown if a broker does not respond.
 async fn measure(client: &mut Client, partitions: &mut [Partition]) {
     let mut asked: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
         let behind = partition.missing().filter(|broker| !partition.offline.contains(broker));
         behind.chain([partition.leader]).for_each(|broker| asked.entry(broker).or_default().push(at));
     }
+
     let mut ends: BTreeMap<(i32, String, i32), i64> = BTreeMap::new();
     for (broker, places) in asked {
         let topic = |at: usize| ListOffsetsTopic {
@@ -152,6 +155,7 @@ async fn measure(client: &mut Client, partitions: &mut [Partition]) {
             ends.extend(found.map(|it| ((broker, topic.name.to_string(), it.partition_index), it.offset)));
         }
     }
+
     for partition in partitions {
         let end = |broker: i32| ends.get(&(broker, partition.topic.clone(), partition.partition));
         let Some(leader) = end(partition.leader) else { continue };
@@ -160,7 +164,7 @@ async fn measure(client: &mut Client, partitions: &mut [Partition]) {
     }
 }
 
-/// Returns the cluster's state.
+/// Returns the cluster's health, without replica lag or disk usage.
 pub(in crate::cli) async fn look(client: &mut Client) -> Result<Health, ClientError> {
     let cluster = describe(client).await?;
     let partitions = partitions(client).await?;
@@ -173,7 +177,7 @@ pub(in crate::cli) async fn look(client: &mut Client) -> Result<Health, ClientEr
 /// Returns all partitions.
 pub(super) async fn partitions(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
     match described(client).await {
-        // An older broker lacks the API.
+        // Older brokers do not support DescribeTopicPartitions, so fall back to Metadata.
         Err(ClientError::Version { .. }) => {
             Ok(client.metadata(None, false).await?.topics.into_iter().flat_map(of_metadata).collect())
         }
@@ -181,10 +185,10 @@ pub(super) async fn partitions(client: &mut Client) -> Result<Vec<Partition>, Cl
     }
 }
 
-/// The moves of replicas that are under way.
+/// Returns the ongoing partition reassignments.
 pub(in crate::cli) async fn under_way(client: &mut Client) -> Result<Vec<Move>, ClientError> {
     let response = match client.ask_controller(&ListPartitionReassignmentsRequest::default()).await {
-        // A broker that lacks this API moves nothing.
+        // A broker that does not support this API has no reassignments.
         Err(ClientError::Version { .. }) => return Ok(Vec::new()),
         response => response?,
     };
@@ -200,7 +204,7 @@ pub(in crate::cli) async fn under_way(client: &mut Client) -> Result<Vec<Move>, 
     Ok(response.topics.into_iter().flat_map(of_topic).collect())
 }
 
-/// Returns the brokers that are drained. Those of Apache Kafka lack this config.
+/// Returns the brokers that are marked for draining. Apache Kafka brokers do not have this config.
 async fn drained(client: &mut Client, cluster: &DescribeClusterResponse) -> Result<Vec<i32>, ClientError> {
     let resource = |broker: &DescribeClusterBroker| DescribeConfigsResource {
         resource_type: BROKER_RESOURCE,
@@ -216,10 +220,10 @@ async fn drained(client: &mut Client, cluster: &DescribeClusterResponse) -> Resu
     Ok(drained.filter_map(|result| result.resource_name.parse().ok()).collect())
 }
 
-/// Returns the cluster's brokers, including those that are away.
+/// Returns the cluster's brokers, including offline brokers.
 pub(in crate::cli) async fn describe(client: &mut Client) -> Result<DescribeClusterResponse, ClientError> {
     let request = DescribeClusterRequest { endpoint_type: BROKERS, ..DescribeClusterRequest::default() };
-    // The field that asks for brokers that are away came with version 2.
+    // `include_fenced_brokers` requires DescribeCluster version 2.
     let request = match client.any().await?.version(ApiKey::DescribeCluster)? {
         0 | 1 => request,
         _ => DescribeClusterRequest { include_fenced_brokers: true, ..request },
@@ -240,7 +244,7 @@ async fn described(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
         let page = client.ask(&request).await?;
         partitions.extend(page.topics.into_iter().flat_map(of_description));
         match page.next_cursor {
-            // A cursor that goes back would make this loop endless.
+            // Require the cursor to advance, or the loop might never end.
             Some(next) if request.cursor.as_ref().is_none_or(|last| is_behind(&next, last)) => {
                 request.cursor = Some(next)
             }
@@ -284,6 +288,7 @@ fn print(health: &Health, args: &Args) -> Result<(), Failure> {
         let json = health.json(args.limit);
         return if args.watch { print_text(&format!("{json}\n")) } else { print_json(&json) };
     }
+
     print_text(&health.summary())?;
     print_table(["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "STATE"], &health.broker_rows())?;
     for (what, all) in [("Without a leader", &health.leaderless), ("Under-replicated", &health.under_replicated)] {
@@ -298,7 +303,7 @@ fn print(health: &Health, args: &Args) -> Result<(), Failure> {
         }
     }
     if !health.moving.is_empty() {
-        print_text(&format!("\nMoving: {} of {} partitions\n", health.moving.len(), health.partitions))?;
+        print_text(&format!("\nReassigning: {} of {} partitions\n", health.moving.len(), health.partitions))?;
         let rows: Vec<_> = health.moving.iter().take(args.limit).map(Move::row).collect();
         print_table(["TOPIC", "PARTITION", "TO", "FROM"], &rows)?;
     }

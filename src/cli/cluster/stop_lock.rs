@@ -1,8 +1,6 @@
 //! The cluster-wide lock that lets one broker stop at a time.
 //!
-//! The lock is the membership of a group, so it needs nothing of the brokers that older versions lack. A member's only
-//! protocol names the broker and its start time. The coordinator refuses a member with another protocol atomically,
-//! replicates the membership, and ends it after the session timeout.
+//! The lock is implemented as membership of a group, so it also works with older broker versions. The member advertises a single protocol, whose name is the broker's id and start time. The coordinator atomically rejects a member with a different protocol, replicates the membership, and expires it after the session timeout.
 
 use std::time::Duration;
 
@@ -15,8 +13,7 @@ use crate::protocol::messages::{DescribeGroupsRequest, JoinGroupRequest, LeaveGr
 use crate::protocol::value::Text;
 
 const GROUP: &str = "ottla-can-stop";
-/// How long an admission lasts if its broker is not seen to restart. Shorter ones are for brokers whose
-/// `groups.session_timeout_max_ms` is lower.
+/// How long the lock is held if the admitted broker is not seen to restart. The shorter timeouts are fallbacks for coordinators with a lower `groups.session_timeout_max_ms`.
 const SESSION_TIMEOUTS_MS: [i32; 3] = [120_000, 30_000, 10_000];
 /// Bounds the coordinator's initial rebalance delay, and the time until SyncGroup.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,11 +23,11 @@ pub(super) struct Holder(pub(super) Option<i32>);
 
 pub(super) struct StopLock {
     member_id: Text,
-    /// Whether an earlier call had admitted the broker, which may be stopping already.
+    /// Whether an earlier run of the command already admitted this broker, which may now be stopping.
     was_held: bool,
 }
 
-/// Takes the lock for a broker, or renews it.
+/// Acquires or renews the lock for a broker.
 pub(super) async fn acquire(client: &mut Client, broker: i32) -> Result<Result<StopLock, Holder>, ClientError> {
     let mine = format!("{broker}@{}", started(client, broker).await?);
     let coordinator = client.coordinator(GROUP).await?;
@@ -50,20 +47,21 @@ pub(super) async fn acquire(client: &mut Client, broker: i32) -> Result<Result<S
         if !was_removed && !started(client, holder).await.is_ok_and(|now| now.to_string() != start) {
             return Ok(Err(Holder(Some(holder))));
         }
-        // By member id, so that a newer admission is never removed.
+        // Release by member id, so that a newer holder of the lock is never removed.
         StopLock { member_id: member.member_id, was_held: false }.release(client).await?;
     }
+
     Ok(join(client, coordinator, mine.into())
         .await?
         .map(|member_id| StopLock { member_id, was_held })
         .ok_or(Holder(None)))
 }
 
-/// Returns the member id, or `None` if another broker was faster.
+/// Joins the lock's group and returns the member id, or `None` if another broker won the race.
 async fn join(client: &mut Client, coordinator: i32, name: Text) -> Result<Option<Text>, ClientError> {
     let mut request = JoinGroupRequest {
         group_id: GROUP.into(),
-        rebalance_timeout_ms: REBALANCE_TIMEOUT.as_millis().try_into().expect("a few seconds"),
+        rebalance_timeout_ms: REBALANCE_TIMEOUT.as_millis().try_into().expect("the timeout fits in an i32"),
         group_instance_id: Some(name.clone()),
         protocol_type: GROUP.into(),
         protocols: vec![JoinGroupRequestProtocol { name: name.clone(), ..Default::default() }],
@@ -109,7 +107,7 @@ fn is_lost_race(code: ErrorCode) -> bool {
 }
 
 impl StopLock {
-    /// Frees the lock, unless an earlier admission still needs it.
+    /// Releases the lock, unless an earlier run of the command acquired it for the same broker.
     pub(super) async fn release(self, client: &mut Client) -> Result<(), ClientError> {
         if self.was_held {
             return Ok(());
@@ -125,7 +123,7 @@ fn check(api: &str, code: ErrorCode) -> Result<(), ClientError> {
     ClientError::check(&format!("{api} of group {GROUP}"), code, None)
 }
 
-/// When a broker's process started; 0 for a version that does not report it.
+/// Returns the start time of a broker's process, or 0 if the broker's version does not report it.
 async fn started(client: &mut Client, broker: i32) -> Result<i64, ClientError> {
     Ok(client.report(broker).await?.map_or(0, |report| report.started_ms))
 }

@@ -1,4 +1,4 @@
-//! `ottla cluster unsafe-recover`: lets the rest of a cluster go on without its majority, if an operator decides so.
+//! `ottla cluster unsafe-recover`: forces a cluster that has lost its majority to continue with the surviving brokers.
 
 use std::path::PathBuf;
 
@@ -18,39 +18,37 @@ use crate::machine::controller::configs::GIVEN_UP;
 use crate::protocol::messages::IncrementalAlterConfigsRequest;
 use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
-/// Go on with what is left when most brokers are gone for good. Loses records.
+/// Recover from the permanent loss of a majority of brokers (loses data).
 ///
-/// Only for brokers whose disks will never come back: as long as a majority can be started with its data, start it, and
-/// nothing is lost. All brokers must be stopped. Of those that are left, take the one whose log of the cluster's
-/// metadata ends last (run this on each without --apply, and compare), name the others as lost with --lost, and start
-/// the broker, then the other ones that are left. Each partition whose majority is lost goes on from the longest log
-/// that is left; what only the lost brokers had is gone, acknowledged or not. A lost broker comes back with an empty
-/// data directory only: with its old one it is refused. Without --apply nothing is changed.
+/// Use this only if the disks of the lost brokers cannot be recovered. If a majority of brokers can be started with their data, start them instead, and nothing is lost.
 ///
-/// Where most of the brokers that decide on the cluster's metadata are left, and only partitions have lost their
-/// majorities, the cluster goes on running: say --running, and no data directory.
+/// Stop all brokers first. Run this command without --apply on each surviving broker, and choose the broker with the most recent metadata log. On that broker, list the lost brokers with --lost and add --apply. Then start that broker, followed by the other survivors. Nothing is changed without --apply.
+///
+/// Each partition that has lost its majority continues from the longest surviving log. Records that only the lost brokers had are gone, even if they were acknowledged. A lost broker can rejoin only with an empty data directory; it is rejected with its old one.
+///
+/// If the controller quorum still has a majority and only partitions have lost theirs, the cluster can keep running: pass --running instead of a data directory.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla cluster unsafe-recover --data-dir /var/lib/ottla --lost 1,3\n  \
 ottla cluster unsafe-recover --config /etc/ottla/ottla.toml --lost 1,3 --apply\n  \
 ottla cluster unsafe-recover --running --brokers broker-2:9092 --lost 4,5 --apply\n\n\
-Exit codes: 0 done, or it could be; 1 it cannot be done, or a broker runs; 2 wrong arguments; 3 (--running) no broker answered.")]
+Exit codes: 0 recovered, or recovery is possible; 1 recovery is not possible, or a broker is running; 2 invalid arguments; 3 (--running) no broker responded.")]
 pub struct Args {
-    /// The configuration file, for its broker.data_dir.
+    /// The configuration file to read broker.data_dir from.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The data directory (broker.data_dir).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Tell the running cluster: its metadata has its majority, and only partitions have lost theirs.
+    /// Recover a running cluster whose controller quorum has a majority, where only partitions have lost theirs.
     #[arg(long, conflicts_with_all = ["config", "data_dir"])]
     running: bool,
-    /// The ids of the brokers that are gone for good.
+    /// The ids of the permanently lost brokers.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true, value_parser = value::number(0, i32::MAX))]
     lost: Vec<i32>,
-    /// Do it. Without it, only say what would be done and lost.
+    /// Perform the recovery. Without this flag, only print what would be done and what would be lost.
     #[arg(long)]
     apply: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -80,7 +78,7 @@ pub fn run(args: &Args) -> Exit {
     }
 }
 
-/// Has the running cluster give up the lost brokers, after it has checked that it can give up all of them.
+/// Declares the brokers lost in a running cluster, after validating that the controller accepts this for all of them.
 async fn recover_running(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     give_up(&mut client, args, true).await?;
@@ -88,6 +86,7 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     if args.apply {
         give_up(&mut client, args, false).await?;
     }
+
     let left = |partition: &Partition| -> Vec<BrokerId> {
         partition.replicas.iter().filter(|broker| !args.lost.contains(broker)).copied().map(BrokerId).collect()
     };
@@ -97,6 +96,7 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     let (refounded, gone): (Vec<_>, Vec<_>) =
         doomed.map(|(named, left, _)| (named, left)).partition(|(_, left)| !left.is_empty());
     let gone: Vec<_> = gone.into_iter().map(|(named, _)| named).collect();
+
     if args.format == Format::Json {
         let (refounded, gone) = partitions_as_json(&refounded, &gone);
         return print_json(&json!({"applied": args.apply, "lost": args.lost, "refounded": refounded, "gone": gone}));
@@ -104,12 +104,12 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     print_fates(&refounded, &gone)?;
     print_text(match args.apply {
         true => {
-            "Done. What goes on does so in some seconds. A broker that was given up is refused with its old data directory: start it with an empty one. \
-             Topics of which nothing is left have to be deleted and created again.\n"
+            "Done. The recovered partitions will be available in a few seconds. A broker that was declared lost is rejected with its old data directory: start it with an empty one. \
+            Topics with no surviving replica must be deleted and re-created.\n"
         }
         false => {
-            "Nothing was changed. If these brokers can still be started with their data, do that instead: nothing is lost then. \
-             --apply cannot be taken back; those given up must never run again on their old data.\n"
+            "Nothing was changed. If these brokers can still be started with their data, start them instead, and nothing is lost. \
+            --apply cannot be undone; brokers that are declared lost must never run again with their old data.\n"
         }
     })
 }
@@ -125,7 +125,7 @@ async fn give_up(client: &mut Client, args: &Args, validate_only: bool) -> Resul
     match response.responses.into_iter().find(|response| response.error_code.is_error()) {
         None => Ok(()),
         Some(refused) => Err(Failure::Client(ClientError::Refused {
-            what: format!("giving up broker {}", refused.resource_name),
+            what: format!("declaring broker {} lost", refused.resource_name),
             code: refused.error_code,
             message: refused.error_message.map(|message| message.to_string()),
         })),
@@ -143,9 +143,9 @@ fn print(plan: &Plan, applied: bool, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return print_json(&as_json(plan, applied));
     }
-    let last = plan.last.map_or("nowhere".to_owned(), |last| format!("at entry {} of term {}", last.index, last.term));
+    let last = plan.last.map_or("before its first entry".to_owned(), |last| format!("at entry {} of term {}", last.index, last.term));
     print_text(&format!(
-        "Cluster {}: broker {} goes on; its log of the metadata ends {last}.\nGiven up: {}. Left besides: {}.\n\n",
+        "Cluster {}: recovering from broker {}, whose metadata log ends {last}.\nDeclared lost: {}. Other survivors: {}.\n\n",
         plan.cluster_id,
         plan.me,
         ids(&plan.lost),
@@ -153,37 +153,37 @@ fn print(plan: &Plan, applied: bool, format: Format) -> Result<(), Failure> {
     ))?;
     print_fates(&plan.recovered, &plan.gone)?;
     print_text(&format!(
-        "{} keep their majority; {} go on from what is left, and what only the brokers given up had of them is gone; of {} nothing is left.\n",
+        "Majority intact: {}. Recovered from surviving replicas (records that only the lost brokers had are gone): {}. No surviving replica: {}.\n",
         partitions(plan.whole),
         partitions(plan.recovered.len()),
         partitions(plan.gone.len())
     ))?;
     let next = match applied {
         true => {
-            "Done. Start this broker, then the others that are left. A broker that was given up is refused with its old data directory: \
-             start it with an empty one. Topics of which nothing is left have to be deleted and created again.\n"
+            "Done. Start this broker, then the other survivors. A broker that was declared lost is rejected with its old data directory: \
+            start it with an empty one. Topics with no surviving replica must be deleted and re-created.\n"
         }
         false => {
-            "Nothing was changed. If a majority can still be started with its data, do that instead: nothing is lost then. \
-             --apply cannot be taken back; all brokers must be stopped, and those given up must never run again on their old data.\n"
+            "Nothing was changed. If a majority of brokers can still be started with their data, start them instead, and nothing is lost. \
+            --apply cannot be undone; all brokers must be stopped, and those declared lost must never run again with their old data.\n"
         }
     };
     print_text(next)
 }
 
-/// Prints what becomes of the partitions that have lost their majority.
+/// Prints the recovery outcome of each partition that has lost its majority.
 fn print_fates(refounded: &[(Named, Vec<BrokerId>)], gone: &[Named]) -> Result<(), Failure> {
     let row = |what: &str, (topic, partition): &Named, left: &[BrokerId]| {
         [topic.clone(), partition.to_string(), what.to_owned(), ids(left)]
     };
     let mut rows: Vec<_> =
-        refounded.iter().map(|(named, left)| row("goes on from the longest log left", named, left)).collect();
-    rows.extend(gone.iter().map(|named| row("LOST: nothing is left", named, &[])));
+        refounded.iter().map(|(named, left)| row("recovered from the longest surviving log", named, left)).collect();
+    rows.extend(gone.iter().map(|named| row("LOST: no surviving replica", named, &[])));
     if rows.is_empty() {
         return Ok(());
     }
     rows.sort();
-    print_table(["TOPIC", "PARTITION", "WHAT BECOMES OF IT", "LEFT ON"], &rows)?;
+    print_table(["TOPIC", "PARTITION", "OUTCOME", "SURVIVORS"], &rows)?;
     print_text("\n")
 }
 

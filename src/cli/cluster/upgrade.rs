@@ -6,28 +6,29 @@ use crate::protocol::messages::update_features::FeatureUpdateKey;
 use crate::protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 use crate::server::handlers::api_versions::LEVEL_FEATURE;
 
-/// Let the cluster use what this version adds on its disks and between its brokers, once all brokers run it. There is
-/// no way back.
+/// Raise the cluster version after all brokers are upgraded (irreversible).
+///
+/// Enables the changes that this release makes to the on-disk format and the inter-broker protocol.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla cluster upgrade\n  ottla cluster upgrade --apply\n\n\
-Without --apply nothing is changed: it says whether there is anything to raise, and whether every broker is ready.\n\n\
-Exit codes: 0 done, ready, or nothing to do; 1 refused; 3 no broker answered.")]
+Without --apply nothing is changed: the command reports whether a newer cluster version (level) is available and whether every broker supports it.\n\n\
+Exit codes: 0 upgraded, ready to upgrade, or up to date; 1 rejected; 3 no broker responded.")]
 pub struct Args {
-    /// Do it. No older version of Ottla starts on the brokers' data directories afterwards.
+    /// Perform the upgrade. Afterwards, older releases of Ottla cannot start on the brokers' data directories.
     #[arg(long)]
     apply: bool,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// The cluster's level, and the newest level that one of its brokers knows.
+/// The current cluster version, and the newest version that the queried broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Levels {
     pub(in crate::cli) now: i16,
     pub(in crate::cli) newest: i16,
 }
 
-/// Asks a broker for the levels; `None` if it is Apache Kafka's, or of a version without levels.
+/// Queries a broker for the current and newest supported cluster version. Returns `None` for Apache Kafka and for Ottla releases that predate cluster versions.
 pub(in crate::cli) async fn levels(client: &mut Client) -> Result<Option<Levels>, ClientError> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
@@ -44,14 +45,15 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let Some(Levels { now, newest }) = levels(&mut client).await? else {
         return print_text(
-            "The broker that was asked is of a version without levels: there is nothing to raise before all are replaced.\n",
+            "The queried broker does not support cluster versions: upgrade all brokers to a newer release first.\n",
         );
     };
     if now >= newest {
         return print_text(&format!(
-            "The cluster has level {now}, the newest that this version knows: there is nothing to raise.\n"
+            "The cluster version is {now}, the newest that this release supports: there is nothing to upgrade.\n"
         ));
     }
+
     let update =
         FeatureUpdateKey { feature: LEVEL_FEATURE.into(), max_version_level: newest, ..FeatureUpdateKey::default() };
     let request =
@@ -59,14 +61,15 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let response = client.ask(&request).await?;
     if response.error_code.is_error() {
         let connection = client.any().await?;
-        let what = format!("raising the cluster's level to {newest}");
+        let what = format!("raising the cluster version to {newest}");
         return Err(connection.refused(&what, response.error_code, response.error_message.as_deref()).into());
     }
+
     print_text(&match args.apply {
-        true => format!("The cluster has level {newest}.\n"),
+        true => format!("The cluster version is now {newest}.\n"),
         false => format!(
-            "Every broker is ready for level {newest}; the cluster has level {now}.\nThere is no way back from it: no older version of Ottla starts on \
-             these data directories afterwards.\nTo go on: ottla cluster upgrade --apply\n"
+            "Every broker is ready for cluster version {newest}; the current version is {now}.\nThe upgrade is irreversible: older releases of Ottla cannot start on \
+            these data directories afterwards.\nTo proceed: ottla cluster upgrade --apply\n"
         ),
     })
 }

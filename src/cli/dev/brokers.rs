@@ -1,4 +1,4 @@
-//! Starts, listens to and stops the brokers' processes. None is left when [`Brokers`] is dropped.
+//! Starts, monitors and stops the broker processes. Dropping [`Brokers`] kills any that are still running.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 use super::error::DevError;
 use super::plan::{Data, Plan};
 
-/// The most lines that wait to be shown. A broker that logs more waits.
+/// The maximum number of queued output lines. A broker that logs faster than its lines are printed is blocked.
 const EVENTS_MAX: usize = 256;
-/// How the line begins that says a broker is ready.
+/// The prefix of the line that a broker prints when it is ready.
 const READY: &str = concat!("ottla ", env!("CARGO_PKG_VERSION"), " ready ");
 
-/// What happens to a broker.
+/// An event from a broker process.
 pub(super) enum Event {
     Line {
         broker: u16,
@@ -26,14 +26,14 @@ pub(super) enum Event {
     Ready,
     Ended {
         broker: u16,
-        /// Its exit code or signal.
+        /// The exit code or signal of the process.
         how: String,
-        /// Whether the broker stopped in order.
+        /// Whether the broker shut down cleanly.
         is_clean: bool,
     },
 }
 
-/// What is read from a broker.
+/// A line from a broker's stderr (`Logged`) or stdout (`Said`), or the end of its output (`Nothing`).
 enum BrokerOutput {
     Logged(String),
     Said(String),
@@ -43,11 +43,11 @@ enum BrokerOutput {
 struct Broker {
     pid: u32,
     is_ready: bool,
-    /// `None` when the process has ended.
+    /// The child process, or `None` once it has exited.
     process: Option<Child>,
 }
 
-/// All brokers. Fields are dropped in this order, so the processes end before their data is removed.
+/// The broker processes and their data. Fields are dropped in declaration order, so the processes are killed before their data is removed.
 pub(super) struct Brokers {
     all: Vec<Broker>,
     heard: mpsc::Receiver<(u16, BrokerOutput)>,
@@ -58,7 +58,7 @@ pub(super) struct Brokers {
 impl Drop for Broker {
     fn drop(&mut self) {
         if let Some(process) = &mut self.process {
-            // The process may have ended by itself, and a drop cannot return errors.
+            // Errors are ignored: the process may have exited already, and `drop` cannot return them.
             let _ = process.kill();
             let _ = process.wait();
         }
@@ -69,7 +69,7 @@ impl Brokers {
     /// Starts the brokers of a plan.
     ///
     /// # Errors
-    /// If a process cannot be started. The others are killed then.
+    /// Fails if a process cannot be started. The brokers that were already started are then killed.
     pub(super) fn start(plan: &Plan, data: Data) -> Result<Self, DevError> {
         let (tell, heard) = mpsc::channel(EVENTS_MAX);
         let mut brokers = Self { all: Vec::new(), heard, readers: JoinSet::new(), data };
@@ -81,11 +81,11 @@ impl Brokers {
             command.env("OTTLA_KAFKA_ADVERTISE", "").env("OTTLA_CLUSTER_ADVERTISE", "");
             command.envs(plan.environment(id, &brokers.data));
             command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-            // In its own process group, so that the terminal's Ctrl-C only reaches this process, which stops all.
+            // Use a separate process group, so that Ctrl-C reaches only this process, which then stops the brokers.
             let mut process = command.process_group(0).spawn().map_err(doing())?;
             let (stdout, stderr) = (process.stdout.take(), process.stderr.take());
             brokers.all.push(Broker { pid: process.id(), is_ready: false, process: Some(process) });
-            let (stdout, stderr) = stdout.zip(stderr).expect("both are pipes");
+            let (stdout, stderr) = stdout.zip(stderr).expect("stdout and stderr are piped");
             let stdout = Receiver::from_owned_fd(stdout.into()).map_err(doing())?;
             let stderr = Receiver::from_owned_fd(stderr.into()).map_err(doing())?;
             brokers.readers.spawn(listen(id, stdout, stderr, tell.clone()));
@@ -97,7 +97,7 @@ impl Brokers {
         &self.data
     }
 
-    /// A broker's process id, also of one that has ended.
+    /// Returns a broker's process id, even if the process has exited.
     pub(super) fn pid(&self, broker: u16) -> u32 {
         self.all[usize::from(broker) - 1].pid
     }
@@ -110,9 +110,9 @@ impl Brokers {
         self.all.iter().all(|broker| broker.is_ready)
     }
 
-    /// Waits for the next event; a broker must be running. If the future is dropped, no event is lost.
+    /// Waits for the next event. At least one broker must be running. This method is cancel safe.
     pub(super) async fn event(&mut self) -> Event {
-        let (id, heard) = self.heard.recv().await.expect("each broker's end is told once, while it counts as running");
+        let (id, heard) = self.heard.recv().await.expect("a running broker always reports the end of its output");
         let broker = &mut self.all[usize::from(id) - 1];
         match heard {
             BrokerOutput::Said(line) if line.starts_with(READY) => {
@@ -122,8 +122,8 @@ impl Brokers {
             BrokerOutput::Said(line) | BrokerOutput::Logged(line) => Event::Line { broker: id, line },
             BrokerOutput::Nothing => {
                 let process = broker.process.take();
-                // The broker has closed both pipes, so it is ending, and this wait is short.
-                let (how, is_clean) = match process.expect("a broker ends once").wait() {
+                // The broker has closed both pipes, so it is exiting and this wait is short.
+                let (how, is_clean) = match process.expect("a broker exits only once").wait() {
                     Ok(status) => (status.to_string(), status.success()),
                     Err(error) => (error.to_string(), false),
                 };
@@ -134,7 +134,7 @@ impl Brokers {
 
     pub(super) fn terminate(&self) {
         for process in self.all.iter().filter_map(|broker| broker.process.as_ref()) {
-            // Not waited for yet, so the process still has its id. One that has just ended needs no signal.
+            // The process has not been reaped, so its pid cannot have been reused. Errors are ignored because it may have just exited.
             let pid = i32::try_from(process.id()).ok().and_then(Pid::from_raw);
             let _ = kill_process(pid.expect("process ids are positive"), Signal::TERM);
         }
@@ -145,10 +145,10 @@ impl Brokers {
     }
 }
 
-/// Passes on what a broker prints, until it prints no more.
+/// Forwards a broker's stdout and stderr line by line until both are closed.
 async fn listen(id: u16, stdout: Receiver, stderr: Receiver, tell: mpsc::Sender<(u16, BrokerOutput)>) {
     tokio::join!(lines(id, stdout, BrokerOutput::Said, &tell), lines(id, stderr, BrokerOutput::Logged, &tell));
-    // The only error: the receiver has gone.
+    // Sending fails only if the receiver has been dropped.
     let _ = tell.send((id, BrokerOutput::Nothing)).await;
 }
 

@@ -1,4 +1,4 @@
-//! The arguments of `ottla dev`, and what it does until Ctrl-C.
+//! The arguments and main loop of `ottla dev`.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,31 +17,27 @@ use crate::cli::value;
 /// How long brokers may take to stop before they are killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Run a cluster on this machine until Ctrl-C.
+/// Run a local development cluster until Ctrl-C.
 ///
-/// Starts brokers as processes of their own, waits until all are ready, says how to connect, and shows what they log.
-/// Broker 1 takes the ports 9092 (Kafka), 9192 (other brokers) and 9644 (metrics and probes), each further broker the
-/// next ones. Keys of the configuration can be set for all of them in the environment, like OTTLA_LOG_LEVEL=warn.
+/// Starts each broker as a separate process, waits until all are ready, prints how to connect, and shows their logs. Broker 1 uses the ports 9092 (Kafka), 9192 (inter-broker) and 9644 (metrics and probes); each further broker uses the next higher ports. Environment variables such as OTTLA_LOG_LEVEL=warn configure all brokers.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla dev\n  ottla dev -n 1\n  ottla dev --secure\n  ottla dev -n 5 --data-dir ./cluster\n  \
 OTTLA_BROKER_DURABILITY=page-cache ottla dev --port 19092\n\n\
-A broker may be killed to see what happens: the others go on, and the command that starts it again is shown.\n\n\
-Exit codes: 0 stopped, 1 the cluster did not come about or no broker is left, 2 wrong arguments."
+You can kill a broker to test failover: the other brokers keep running, and the command to restart it is printed.\n\n\
+Exit codes: 0 stopped, 1 the cluster failed to start or all brokers exited, 2 invalid arguments."
 )]
 pub struct Args {
-    /// How many brokers.
+    /// The number of brokers.
     #[arg(short, long, value_name = "BROKERS", default_value_t = 3, value_parser = value::number(1, BROKERS_MAX))]
     number: u16,
-    /// Broker 1's port for Kafka clients; 100 more is its port for other brokers, 552 more that for metrics.
+    /// The Kafka port of broker 1. Its inter-broker port is 100 higher, and its metrics port is 552 higher.
     #[arg(long, value_name = "PORT", default_value_t = 9092, value_parser = value::number(1, u16::MAX))]
     port: u16,
-    /// Where the brokers store their data, one directory each. Without it: in a temporary directory, removed at the
-    /// end.
+    /// The directory for broker data, with one subdirectory per broker. Defaults to a temporary directory that is removed on exit.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Close the cluster: TLS and a login for clients, certificates between brokers, ACLs. The user admin may do
-    /// everything, and gets a profile.
+    /// Secure the cluster with TLS and authentication for clients, certificates between brokers, and ACLs. Creates a profile for the super user admin.
     #[arg(long)]
     secure: bool,
 }
@@ -49,7 +45,7 @@ pub struct Args {
 /// Runs `ottla dev`.
 #[must_use]
 pub fn run(args: &Args) -> Exit {
-    // On this thread alone: the kernel kills the brokers when the thread that started them ends.
+    // Use a single-threaded runtime: the kernel kills the brokers when the thread that spawned them exits.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let ended = match runtime.map_err(DevError::io("start the runtime")) {
         Ok(runtime) => runtime.block_on(dev(args)),
@@ -70,6 +66,7 @@ pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
     plan.check_ports()?;
     let data = plan::Data::open(args.data_dir.as_deref(), args.number)?;
     plan.close(&data, args.secure)?;
+
     let mut brokers = Brokers::start(&plan, data)?;
     let ended = supervise(&plan, &mut brokers, &mut stop).await;
     say(format_args!("ottla: stopping"));
@@ -77,7 +74,7 @@ pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
     ended
 }
 
-/// Prints what the brokers log until the command is to end.
+/// Prints the brokers' logs until a stop signal arrives, a broker fails to start, or all brokers have exited.
 async fn supervise(plan: &Plan, brokers: &mut Brokers, stop: &mut Stop) -> Result<(), DevError> {
     let started = Instant::now();
     let mut is_ready = false;
@@ -92,23 +89,23 @@ async fn supervise(plan: &Plan, brokers: &mut Brokers, stop: &mut Stop) -> Resul
             Event::Ready => {}
             Event::Ended { broker, how, .. } if !is_ready => return Err(DevError::NotReady { broker, how }),
             Event::Ended { broker, how, .. } => {
-                say(format_args!("ottla: broker-{broker} ended ({how})"));
+                say(format_args!("ottla: broker-{broker} exited ({how})"));
                 if brokers.running() == 0 {
                     return Err(DevError::NoneLeft);
                 }
                 let again = plan.command(broker, brokers.data());
-                say(format_args!("ottla: the other brokers go on; this starts broker-{broker} again:\n  {again}"));
+                say(format_args!("ottla: the other brokers are still running; to restart broker-{broker}, run:\n  {again}"));
             }
         }
         if !is_ready && brokers.are_ready() {
             is_ready = true;
-            // The cluster can be used even if stdout is closed.
+            // Ignore errors: the cluster is usable even if stdout is closed.
             let _ = print_text(&plan.welcome(|broker| brokers.pid(broker), brokers.data(), started.elapsed()));
         }
     }
 }
 
-/// Asks all brokers to stop. Kills those that are left after `STOP_PATIENCE`, or at once on a second signal.
+/// Sends SIGTERM to all brokers. Kills any that are still running after the stop timeout, or immediately on a second signal.
 async fn stop_brokers(brokers: &mut Brokers, stop: &mut Stop) {
     brokers.terminate();
     let mut late = std::pin::pin!(sleep(STOP_PATIENCE));
@@ -125,14 +122,14 @@ async fn stop_brokers(brokers: &mut Brokers, stop: &mut Stop) {
         match event {
             Event::Line { broker, line } => say(format_args!("broker-{broker} | {line}")),
             Event::Ended { broker, how, is_clean: false } => {
-                say(format_args!("ottla: broker-{broker} ended ({how})"));
+                say(format_args!("ottla: broker-{broker} exited ({how})"));
             }
             Event::Ended { .. } | Event::Ready => {}
         }
     }
 }
 
-/// The signals that ask the command to stop.
+/// The signals that stop the command.
 struct Stop {
     interrupt: Signal,
     terminate: Signal,

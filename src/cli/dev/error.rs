@@ -1,58 +1,58 @@
-//! Why `ottla dev` fails, and how it says so.
+//! The errors of `ottla dev`.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
 
 use crate::cli::exit::Exit;
 
-/// Why the cluster did not start, or has ended.
+/// The reason why the cluster failed to start or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
     /// The brokers need ports above 65535.
-    #[error("--port {port}: {number} brokers need ports up to {last}, and there are 65535")]
+    #[error("--port {port}: {number} brokers need ports up to {last}, but the highest port is 65535")]
     Ports {
         /// The first port.
         port: u16,
-        /// How many brokers.
+        /// The number of brokers.
         number: u16,
         /// The last port needed.
         last: u32,
     },
-    /// Ports that are not free.
-    #[error("{}; stop what listens there, or take other ports with --port", .0.join("; "))]
+    /// Some of the required ports are not available.
+    #[error("{}; stop the process that is listening, or choose other ports with --port", .0.join("; "))]
     InUse(Vec<String>),
-    /// The directory belongs to a larger cluster, whose majority would be missing.
+    /// The data directory belongs to a larger cluster, which could lack a majority with fewer brokers.
     #[error("{} holds the data of {found} brokers: start them all with -n {found}", dir.display())]
     MoreBrokers {
-        /// The directory.
+        /// The data directory.
         dir: PathBuf,
-        /// How many brokers' data it holds.
+        /// The number of brokers that have data in the directory.
         found: u16,
     },
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// What the operating system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The certificates could not be made.
-    #[error("making certificates: {0}")]
+    /// The certificates could not be generated.
+    #[error("generating certificates: {0}")]
     Certificates(String),
-    /// The directory belongs to a closed cluster, whose ACLs would refuse every client without a login.
+    /// The data directory belongs to a secured cluster, whose ACLs would reject all unauthenticated clients.
     #[error("{} holds the data of a secure cluster: start it with --secure", .0.display())]
     Secure(PathBuf),
-    /// A broker ended before it was ready.
-    #[error("broker-{broker} ended before the cluster was ready ({how})")]
+    /// A broker exited before the cluster was ready.
+    #[error("broker-{broker} exited before the cluster was ready ({how})")]
     NotReady {
         /// The broker's id.
         broker: u16,
-        /// Its exit code or signal.
+        /// The exit code or signal of the process.
         how: String,
     },
-    /// All brokers have ended.
-    #[error("no broker is left")]
+    /// All brokers have exited.
+    #[error("all brokers have exited")]
     NoneLeft,
 }
 
@@ -72,7 +72,7 @@ impl DevError {
     }
 }
 
-/// Prints a line to stderr. If stderr is closed, that is no reason to fail.
+/// Prints a line to stderr, ignoring errors such as a closed stream.
 pub(super) fn say(line: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr().lock(), "{line}");
 }

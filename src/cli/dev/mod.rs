@@ -1,6 +1,6 @@
-//! `ottla dev`: a cluster on this machine, for as long as the command runs.
+//! `ottla dev`: runs a local cluster for the lifetime of the command.
 //!
-//! Each broker is a process of this program, so that a user can kill one. None outlives the command, however that ends.
+//! Each broker is a separate process, so that the user can kill one. No broker outlives the command, however the command exits.
 
 mod brokers;
 mod command;

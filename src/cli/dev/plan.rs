@@ -1,4 +1,4 @@
-//! Plans a cluster on this machine: the brokers' ports, directories and environment, and what the user is told.
+//! Plans a local cluster: the brokers' ports, directories and environment variables, and the welcome message.
 
 use std::fs;
 use std::io;
@@ -11,18 +11,18 @@ use super::error::{DevError, say};
 use crate::cli::certificates::{DAYS, Directory, LOCAL_HOSTS};
 use crate::cli::value::for_shell;
 
-/// The most brokers whose ports do not overlap.
+/// The largest number of brokers whose port ranges do not overlap.
 pub(super) const BROKERS_MAX: u16 = 100;
-/// How far a broker's port for other brokers is above that for Kafka clients.
+/// The offset of a broker's inter-broker port from its Kafka port.
 const CLUSTER_PORT: u16 = 100;
-/// How far its port for metrics and probes is above that for Kafka clients.
+/// The offset of a broker's admin port (metrics and probes) from its Kafka port.
 const ADMIN_PORT: u16 = 552;
 
-/// The brokers 1 to `number`, their ports beginning at `port`.
+/// The layout of a local cluster with the brokers 1 to `number`, whose ports start at `port`.
 pub(super) struct Plan {
     number: u16,
     port: u16,
-    /// The certificates, if the cluster is closed.
+    /// The certificate directory, if the cluster is secured.
     secure: Option<Directory>,
 }
 
@@ -30,7 +30,7 @@ impl Plan {
     /// Plans `number` brokers.
     ///
     /// # Errors
-    /// If there are not enough ports behind the first.
+    /// Fails if the highest port needed would exceed 65535.
     pub(super) fn new(number: u16, port: u16) -> Result<Self, DevError> {
         let last = u32::from(port) + u32::from(ADMIN_PORT) + u32::from(number) - 1;
         match u16::try_from(last) {
@@ -39,10 +39,10 @@ impl Plan {
         }
     }
 
-    /// Makes certificates and the profile of `admin`, if the cluster `is_secure`.
+    /// Generates the certificates and the `admin` profile if `is_secure` is set.
     ///
     /// # Errors
-    /// If they cannot be written, or the data is that of a secure cluster and this one is not.
+    /// Fails if the files cannot be written, or if the data belongs to a secured cluster and `is_secure` is not set.
     pub(super) fn close(&mut self, data: &Data, is_secure: bool) -> Result<(), DevError> {
         let path = data.path.join("certs");
         if !is_secure {
@@ -61,7 +61,7 @@ impl Plan {
         1..=self.number
     }
 
-    /// A broker's ports, each with what it is for.
+    /// Returns a broker's ports, each with a description of its purpose.
     fn ports(&self, broker: u16) -> [(u16, &'static str); 3] {
         let kafka = self.port + broker - 1;
         [(kafka, "Kafka clients"), (kafka + CLUSTER_PORT, "other brokers"), (kafka + ADMIN_PORT, "metrics")]
@@ -71,10 +71,10 @@ impl Plan {
         format!("127.0.0.1:{port}")
     }
 
-    /// Checks that the ports are free. If another process takes one afterwards, the broker reports that.
+    /// Checks that the ports are free. If another process binds one of them later, the broker reports the error itself.
     ///
     /// # Errors
-    /// Every port that cannot be used.
+    /// Fails with a list of all unavailable ports.
     pub(super) fn check_ports(&self) -> Result<(), DevError> {
         let mut taken = Vec::new();
         for broker in self.brokers() {
@@ -82,7 +82,7 @@ impl Plan {
                 if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                     let why = match error.kind() {
                         io::ErrorKind::AddrInUse => "is in use".to_owned(),
-                        _ => format!("cannot be had: {error}"),
+                        _ => format!("is not available: {error}"),
                     };
                     taken.push(format!("port {port} (broker-{broker}, for {what}) {why}"));
                 }
@@ -91,7 +91,7 @@ impl Plan {
         if taken.is_empty() { Ok(()) } else { Err(DevError::InUse(taken)) }
     }
 
-    /// The variables that make a process the broker with this id.
+    /// Returns the environment variables that configure the given broker.
     pub(super) fn environment(&self, broker: u16, data: &Data) -> Vec<(&'static str, String)> {
         let [kafka, cluster, admin] = self.ports(broker).map(|(port, _)| Self::address(port));
         let seeds: Vec<String> = self.brokers().map(|seed| Self::address(self.ports(seed)[1].0)).collect();
@@ -113,20 +113,20 @@ impl Plan {
         all
     }
 
-    /// The command that starts a broker by hand.
+    /// Returns the shell command that starts a broker manually.
     pub(super) fn command(&self, broker: u16, data: &Data) -> String {
         let set = |(name, value): (&str, String)| format!("{name}='{}' ", value.replace('\'', "'\\''"));
         let environment: String = self.environment(broker, data).into_iter().map(set).collect();
         format!("{environment}ottla serve")
     }
 
-    /// Where Kafka clients connect.
+    /// Returns the bootstrap addresses for Kafka clients.
     fn bootstrap(&self) -> String {
         let addresses: Vec<String> = self.brokers().map(|broker| Self::address(self.ports(broker)[0].0)).collect();
         addresses.join(",")
     }
 
-    /// What the user is told when all brokers are ready. `pid` gives a broker's process id.
+    /// Returns the message that is printed when all brokers are ready. `pid` maps a broker id to its process id.
     pub(super) fn welcome(&self, pid: impl Fn(u16) -> u32, data: &Data, after: Duration) -> String {
         let bootstrap = self.bootstrap();
         let count = if self.number == 1 { "1 broker is".to_owned() } else { format!("{} brokers are", self.number) };
@@ -138,12 +138,13 @@ impl Plan {
                 &format!("  broker-{broker}  pid {pid}  kafka {kafka}  cluster {cluster}  http://{admin}/metrics\n");
         }
         let (data, kept) = (data.path.display(), if data.is_temporary { "removed" } else { "kept" });
-        text += &format!("  data in {data}, {kept} at the end\n\n");
+        text += &format!("  data in {data}, {kept} on exit\n\n");
         text += &format!("  console: http://{}/", Self::address(self.ports(1)[2].0));
         text += &match &self.secure {
             None => "\n\n".to_owned(),
             Some(directory) => format!(" (user admin, password in {})\n\n", directory.password_file().display()),
         };
+
         text += &match &self.secure {
             None => format!(
                 "  export OTTLA_BROKERS={bootstrap}\n  ottla topic create orders --partitions 3\n  ottla cluster status\n  \
@@ -153,7 +154,7 @@ impl Plan {
                 "  export OTTLA_PROFILE={}\n  ottla topic create orders --partitions 3\n  ottla user set ann > ann.password\n  \
                  ottla acl allow --principal ann --producer --topic orders\n  \
                  echo hello | ottla produce orders --user ann --password-file ann.password\n\n\
-                 Other clients need SASL_SSL, SCRAM-SHA-256, and the authority in {}.\n",
+                 Other clients need SASL_SSL, SCRAM-SHA-256, and the CA certificate in {}.\n",
                 for_shell(&directory.profile().to_string_lossy()),
                 directory.authority_file().display(),
             ),
@@ -166,7 +167,7 @@ impl Plan {
     }
 }
 
-/// The directory for the data of all brokers. A temporary one is removed when this value is dropped.
+/// The directory that holds the data of all brokers. A temporary directory is removed on drop.
 pub(super) struct Data {
     path: PathBuf,
     is_temporary: bool,
@@ -176,7 +177,7 @@ impl Data {
     /// Opens the given directory, or creates a temporary one.
     ///
     /// # Errors
-    /// If it cannot be made, or holds the data of more brokers.
+    /// Fails if the directory cannot be created, or if it holds the data of more than `number` brokers.
     pub(super) fn open(given: Option<&Path>, number: u16) -> Result<Self, DevError> {
         let (path, is_temporary) = match given {
             Some(path) => (path.to_owned(), false),
