@@ -10,27 +10,27 @@ use crate::protocol::messages::CreateAclsRequest;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The user, or * for every client; may be repeated. --user is the one who signs in.
+    /// The user that the ACL applies to, or * for all clients; may be repeated. (--user is the user to authenticate as.).
     #[arg(long, required = true, value_name = "USER", value_parser = rules::principal)]
     principal: Vec<String>,
     #[command(flatten)]
     resources: Resources,
-    /// The names are beginnings of names.
+    /// Treat the resource names as prefixes.
     #[arg(long)]
     prefix: bool,
-    /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, or All, among others.
+    /// The operations, such as Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs or All.
     #[arg(long, num_args = 1.., value_delimiter = ',', value_parser = rules::operation)]
     operation: Vec<Operation>,
-    /// What a producer does: Write, Describe and Create of topics, Write and Describe of transactional ids.
+    /// Add the producer operations: Write, Describe and Create on topics, Write and Describe on transactional ids.
     #[arg(long)]
     producer: bool,
-    /// What a consumer does: Read and Describe of topics, Read of groups.
+    /// Add the consumer operations: Read and Describe on topics, Read on groups.
     #[arg(long)]
     consumer: bool,
-    /// From this address or range, like 10.0.0.0/8; may be repeated.
+    /// The client address or range that the ACL applies to, like 10.0.0.0/8; may be repeated.
     #[arg(long, default_value = ALL, value_parser = rules::host)]
     host: Vec<String>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -55,11 +55,11 @@ impl Args {
         for (resource_type, name) in self.resources.one_at_least()? {
             let (operations, pattern) = (self.operations(resource_type), rules::pattern(resource_type, self.prefix));
             if operations.is_empty() {
-                return Err(Failure::Usage(format!("name an --operation for {resource_type} {name:?}")));
+                return Err(Failure::Usage(format!("specify an --operation for {resource_type} {name:?}")));
             }
             if pattern == Pattern::Prefixed && name.ends_with(ALL) {
                 return Err(Failure::Usage(format!(
-                    "with --prefix, the * in {name:?} would stand for itself: leave one out"
+                    "with --prefix, the * in {name:?} would be matched literally: remove either the * or --prefix"
                 )));
             }
             for (principal, host) in self.principal.iter().flat_map(|it| self.host.iter().map(move |host| (it, host))) {

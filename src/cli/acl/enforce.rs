@@ -7,17 +7,19 @@ use crate::protocol::messages::IncrementalAlterConfigsRequest;
 use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use crate::server::handlers::enforce::ENFORCE;
 
-/// The operation of KIP-339 that sets a config.
+/// The SET operation of IncrementalAlterConfigs (KIP-339).
 const SET: i8 = 0;
 
-/// Make ACLs count, on all brokers at once. Refused while no user who can sign in could change ACLs afterwards.
+/// Enable ACL enforcement on all brokers.
+///
+/// The request is rejected if no user who can authenticate would be allowed to change ACLs afterwards.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla acl enforce\n  ottla acl enforce --off")]
 pub struct Args {
-    /// Let every client do everything again. The ACLs stay.
+    /// Disable enforcement, so that all clients are allowed all operations. The ACLs are kept.
     #[arg(long)]
     off: bool,
-    /// Only say whether it would work.
+    /// Validate the request without changing anything.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -31,12 +33,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         AlterConfigsResource { resource_type: BROKER_RESOURCE, resource_name: "".into(), configs: vec![switch] };
     let request = IncrementalAlterConfigsRequest { resources: vec![all_brokers], validate_only: args.dry_run };
     for result in args.connect.client().await?.ask_controller(&request).await?.responses {
-        let what = if args.off { "ceasing to enforce ACLs" } else { "enforcing ACLs" };
+        let what = if args.off { "disabling ACL enforcement" } else { "enforcing ACLs" };
         ClientError::check(what, result.error_code, result.error_message.as_deref())?;
     }
     print_text(match (args.dry_run, args.off) {
-        (true, _) => "It would work. Nothing is changed.\n",
-        (false, true) => "ACLs are not enforced: every client may do everything.\n",
+        (true, _) => "The request is valid. Nothing was changed.\n",
+        (false, true) => "ACLs are not enforced: all clients are allowed all operations.\n",
         (false, false) => "ACLs are enforced.\n",
     })
 }

@@ -6,10 +6,12 @@ use crate::cli::connect::{Connect, Failure, Format};
 use crate::machine::access::{Acl, Operation, Pattern, Permission};
 use crate::protocol::messages::DeleteAclsRequest;
 
-/// How many ACLs one request deletes. A broker takes ten times as many.
+/// The number of ACLs deleted per request. The broker's limit is ten times higher.
 const DELETED_AT_ONCE: usize = 1000;
 
-/// List ACLs: all, or those that fit. For a resource, also those for its prefixes and for *.
+/// List ACLs.
+///
+/// A resource filter also matches the prefixed and wildcard (*) ACLs that apply to the resource.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla acl list\n  ottla acl list --principal ann\n  ottla acl list --topic orders --format json"
@@ -17,27 +19,29 @@ const DELETED_AT_ONCE: usize = 1000;
 pub struct ListArgs {
     #[command(flatten)]
     filter: Filter,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// Delete the ACLs that fit, and print them. Names count exactly; what is left out fits all.
+/// Delete matching ACLs and print them.
+///
+/// Resource names must match exactly. An omitted filter matches all ACLs.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla acl delete --principal ann --topic orders --operation write\n  \
 ottla acl delete --principal shop --topic shop. --prefix\n  ottla acl delete --principal ann --dry-run")]
 pub struct DeleteArgs {
     #[command(flatten)]
     filter: Filter,
-    /// It is fine if no ACL fits.
+    /// Do not fail if no ACL matches.
     #[arg(long)]
     if_exists: bool,
     /// Only print what would be deleted.
     #[arg(long)]
     dry_run: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -46,30 +50,30 @@ pub struct DeleteArgs {
 
 #[derive(Debug, clap::Args)]
 struct Filter {
-    /// Only those that name this user, or *; may be repeated. --user is the one who signs in.
+    /// Match only ACLs for this user, or for *; may be repeated. (--user is the user to authenticate as.).
     #[arg(long, value_name = "USER", value_parser = rules::principal)]
     principal: Vec<String>,
     #[command(flatten)]
     resources: Resources,
-    /// Only those for a prefix, which is exactly the name if one is given.
+    /// Match only prefixed ACLs. If a resource name is given, the prefix must equal it.
     #[arg(long)]
     prefix: bool,
-    /// Only those that name one of these operations.
+    /// Match only ACLs for these operations.
     #[arg(long, num_args = 1.., value_delimiter = ',', value_parser = rules::operation)]
     operation: Vec<Operation>,
-    /// Only those that name this address or range, or *; may be repeated.
+    /// Match only ACLs for this address or range, or for *; may be repeated.
     #[arg(long, value_parser = rules::host)]
     host: Vec<String>,
-    /// Only those that allow.
+    /// Match only allow ACLs.
     #[arg(long, conflicts_with = "deny")]
     allow: bool,
-    /// Only those that deny.
+    /// Match only deny ACLs.
     #[arg(long)]
     deny: bool,
 }
 
 impl Filter {
-    /// Whether an ACL fits. Unless the name `is_exact`, every ACL about the resource does.
+    /// Returns whether an ACL matches the filter. Unless `is_exact` is set, a resource name matches every ACL that applies to the resource.
     fn fits(&self, acl: &Acl, is_exact: bool) -> bool {
         fn among<T: PartialEq>(wanted: &[T], value: &T) -> bool {
             wanted.is_empty() || wanted.contains(value)
@@ -98,14 +102,15 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
 
 pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     if args.filter.principal.is_empty() && args.filter.resources.all().is_empty() {
-        return Err(Failure::Usage("name a --principal or a resource: ACLs are not deleted all at once".to_owned()));
+        return Err(Failure::Usage("specify a --principal or a resource: deleting all ACLs at once is not supported".to_owned()));
     }
     let mut client = args.connect.client().await?;
     let mut acls = rules::fetch(&mut client).await?;
     acls.retain(|acl| args.filter.fits(acl, true));
     if acls.is_empty() && !args.if_exists {
-        return Err(Failure::NotFound("no ACL fits; one for a prefix is named with --prefix".to_owned()));
+        return Err(Failure::NotFound("no ACL matches; to delete a prefixed ACL, pass --prefix".to_owned()));
     }
+
     for some in acls.chunks(DELETED_AT_ONCE).filter(|_| !args.dry_run) {
         let request = DeleteAclsRequest { filters: some.iter().map(rules::exact_filter).collect() };
         for result in client.ask_controller(&request).await?.filter_results {

@@ -1,4 +1,4 @@
-//! `ottla acl ...`: who may do what.
+//! `ottla acl ...`: manages ACLs.
 
 mod add;
 mod enforce;
@@ -12,10 +12,10 @@ use super::connect;
 use super::exit::Exit;
 use crate::machine::access::Permission;
 
-/// Say who may do what, and find out why a client may or may not.
+/// Manage ACLs.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "A client may do what some ACL allows and none denies.\n\n\
-Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such ACL.")]
+#[command(after_help = "An operation is permitted if at least one ACL allows it and no ACL denies it.\n\n\
+Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, 4 no such ACL.")]
 pub struct Args {
     #[command(subcommand)]
     command: Command,
@@ -23,12 +23,12 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Allow a user something.
+    /// Add ACLs that allow operations.
     #[command(after_help = "Examples:\n  ottla acl allow --principal ann --topic orders --operation read write\n  \
 ottla acl allow --principal shop --producer --topic shop. --prefix\n  \
 ottla acl allow --principal billing --consumer --topic orders --group billing --host 10.0.0.0/8")]
     Allow(add::Args),
-    /// Deny a user something, whatever other ACLs allow.
+    /// Add ACLs that deny operations, overriding any allow ACLs.
     #[command(after_help = "Example:\n  ottla acl deny --principal '*' --topic payroll --operation read")]
     Deny(add::Args),
     Delete(find::DeleteArgs),

@@ -1,4 +1,4 @@
-//! Shared by the commands for ACLs: how they are named in arguments, fetched and printed.
+//! Helpers shared by the ACL commands: parsing arguments, and fetching and printing ACLs.
 
 use serde_json::{Value, json};
 
@@ -11,9 +11,9 @@ use crate::protocol::messages::DescribeAclsRequest;
 use crate::protocol::messages::create_acls::AclCreation;
 use crate::protocol::messages::delete_acls::DeleteAclsFilter;
 
-/// As a name or a host, it stands for all.
+/// The wildcard that matches any resource name or host.
 pub(in crate::cli) const ALL: &str = "*";
-/// In a filter, the code that every value fits.
+/// The filter code that matches any value.
 const ANY: i8 = 1;
 
 #[derive(Debug, clap::Args)]
@@ -45,12 +45,12 @@ impl Resources {
 
     pub(in crate::cli) fn one_at_least(&self) -> Result<Vec<(ResourceType, &str)>, Failure> {
         let missing =
-            || Failure::Usage("name a resource: --topic, --group, --transactional-id or --cluster".to_owned());
+            || Failure::Usage("specify a resource: --topic, --group, --transactional-id or --cluster".to_owned());
         Some(self.all()).filter(|all| !all.is_empty()).ok_or_else(missing)
     }
 }
 
-/// How a name is meant. The cluster has only one.
+/// Returns the pattern type for a resource name. The cluster resource is always literal.
 pub(in crate::cli) fn pattern(kind: ResourceType, is_prefix: bool) -> Pattern {
     if is_prefix && kind != ResourceType::Cluster { Pattern::Prefixed } else { Pattern::Literal }
 }
@@ -59,7 +59,7 @@ fn topic(text: &str) -> Result<String, String> {
     match lenient::unquoted(text) {
         ALL => Ok(ALL.to_owned()),
         name if name.ends_with(ALL) => {
-            Err("* stands only alone: write the beginning of the names, and --prefix".to_owned())
+            Err("* is only valid on its own: to match a prefix, give the prefix and pass --prefix".to_owned())
         }
         name => value::topic(name),
     }
@@ -76,11 +76,11 @@ pub(in crate::cli) fn operation(text: &str) -> Result<Operation, String> {
 pub(in crate::cli) fn host(text: &str) -> Result<String, String> {
     match lenient::unquoted(text) {
         host if host == ALL || host.parse::<ipnet::IpNet>().is_ok() || value::ip(host).is_ok() => Ok(host.to_owned()),
-        _ => Err("an IP address, a range like 10.0.0.0/8, or * is wanted".to_owned()),
+        _ => Err("expected an IP address, a range like 10.0.0.0/8, or *".to_owned()),
     }
 }
 
-/// Returns all ACLs of the cluster, by principal. Those of kinds that this version does not know are left out.
+/// Returns all ACLs of the cluster, sorted by principal. Skips ACLs with a resource type, pattern, operation or permission that this version does not know.
 pub(in crate::cli) async fn fetch(client: &mut Client) -> Result<Vec<Acl>, ClientError> {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,
@@ -93,6 +93,7 @@ pub(in crate::cli) async fn fetch(client: &mut Client) -> Result<Vec<Acl>, Clien
     };
     let response = client.ask(&request).await?;
     ClientError::check("listing ACLs", response.error_code, response.error_message.as_deref())?;
+
     let all = response.resources.iter().flat_map(|resource| {
         resource.acls.iter().filter_map(|acl| {
             Some(Acl {
@@ -123,7 +124,7 @@ pub(in crate::cli) fn creation(acl: &Acl) -> AclCreation {
     }
 }
 
-/// The filter that fits this ACL and no other.
+/// Returns a filter that matches exactly this ACL.
 pub(in crate::cli) fn exact_filter(acl: &Acl) -> DeleteAclsFilter {
     DeleteAclsFilter {
         resource_type_filter: acl.resource_type.code(),

@@ -1,4 +1,4 @@
-//! `ottla acl why`: decides as a broker does, by the ACLs and the configuration that a broker tells.
+//! `ottla acl why`: reproduces a broker's authorization decision from the ACLs and configuration that the broker reports.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -16,32 +16,32 @@ use crate::protocol::messages::describe_configs::DescribeConfigsResource;
 use crate::server::configs::SUPER_USERS;
 use crate::server::handlers::enforce::ENFORCE;
 
-/// Say whether a user may do something, and name the rule that decides.
+/// Explain whether a user is allowed an operation, and which ACL decides.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla acl why --user ann --topic orders --operation read\n  \
 ottla acl why --principal ann --group billing --operation read --host 10.1.2.3 --user admin --password-file admin.password\n\n\
-Without --principal, --user is the one asked about. The login is then the profile's, unless a password is given, too.\n\
-It needs Describe and DescribeConfigs on the cluster. The exit code is 0 whether the user may or not.")]
+Without --principal, the user given with --user is checked, and the command authenticates with the profile's credentials unless a password is also given.\n\
+The command requires Describe and DescribeConfigs on the cluster. The exit code is 0 whether the operation is allowed or denied.")]
 pub struct Args {
-    /// The user that is asked about; left out, --user.
+    /// The user to check. Defaults to --user.
     #[arg(long, value_name = "USER", value_parser = value::user)]
     principal: Option<String>,
     #[command(flatten)]
     resources: Resources,
-    /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs or AlterConfigs, among others.
+    /// The operations to check, such as Read, Write, Create, Delete, Alter, Describe, DescribeConfigs or AlterConfigs.
     #[arg(long, required = true, num_args = 1.., value_delimiter = ',', value_parser = rules::operation)]
     operation: Vec<Operation>,
-    /// The client's address. Left out, ACLs for certain addresses are only mentioned.
+    /// The client address. If omitted, host-specific ACLs are listed but not evaluated.
     #[arg(long, value_name = "ADDRESS", value_parser = value::ip)]
     host: Option<IpAddr>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// What the brokers decide by.
+/// The ACLs and settings that determine a broker's authorization decision for one principal.
 struct Rights {
     acls: Vec<Acl>,
     is_enforced: bool,
@@ -65,7 +65,7 @@ impl Question<'_> {
         acls.deciding(client, self.operation, self.kind, self.name).cloned()
     }
 
-    /// Returns the answer for people, and for programs.
+    /// Evaluates the request and returns the decision as text and as JSON.
     fn answer(&self, rights: &Rights) -> (String, Value) {
         let Self { principal, operation, kind, name, .. } = self;
         let (counted, by_host): (Vec<&Acl>, Vec<&Acl>) =
@@ -73,9 +73,10 @@ impl Question<'_> {
         let rule = self.deciding(counted.into_iter().cloned()).filter(|_| !rights.is_super);
         let (allows, reason, why) = match &rule {
             _ if rights.is_super => (true, "super_user", format!("{principal} is a super user")),
-            Some(acl) => (acl.permission == Permission::Allow, "acl", format!("the ACL `{acl}` decides")),
+            Some(acl) => (acl.permission == Permission::Allow, "acl", format!("the ACL `{acl}` applies")),
             None => (false, "no_acl", "no ACL allows it".to_owned()),
         };
+
         let verdict = |allows| if allows { "allowed" } else { "denied" };
         let (is_allowed, reason, why) = match rights.is_enforced {
             true => (allows, reason, why),
@@ -85,11 +86,12 @@ impl Question<'_> {
                 (true, "not_enforced", why)
             }
         };
+
         let may = if is_allowed { "may" } else { "may not" };
         let mut text = format!("{}: {principal} {may} {operation} {kind} {name:?}: {why}\n", verdict(is_allowed));
         let could_decide = |acl: &&Acl| self.deciding([Acl { host: ALL.to_owned(), ..(*acl).clone() }]).is_some();
         let by_host: Vec<&Acl> = by_host.into_iter().filter(|_| !rights.is_super).filter(could_decide).collect();
-        text.extend(by_host.iter().map(|acl| format!("  not counted without --host: `{acl}`\n")));
+        text.extend(by_host.iter().map(|acl| format!("  not evaluated without --host: `{acl}`\n")));
         let told = json!({
             "principal": principal, "operation": operation.name(), "resource_type": kind.name(), "name": name,
             "allowed": is_allowed, "reason": reason, "acl": rule.as_ref().map(rules::to_json),
@@ -104,9 +106,10 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let profile = connect.login.profile().map_err(Failure::Usage)?;
     let user = args.principal.clone().or_else(|| connect.login.take_subject(&profile));
     let user =
-        user.ok_or_else(|| Failure::Usage("name the user that is asked about: --user or --principal".to_owned()))?;
+        user.ok_or_else(|| Failure::Usage("specify the user to check with --user or --principal".to_owned()))?;
     let principal = &format!("User:{user}");
     let rights = rights(&mut connect.client_by(&profile).await?, principal).await?;
+
     let mut answers = Vec::new();
     for (kind, name) in resources {
         let question = |&operation| Question { principal, host: args.host, operation, kind, name };
@@ -126,6 +129,7 @@ async fn rights(client: &mut Client, principal: &str) -> Result<Rights, ClientEr
         }
         acls => acls?,
     };
+
     let broker = client.brokers().keys().next().copied().unwrap_or_default();
     let resource = |name: String, key: &str| DescribeConfigsResource {
         resource_type: BROKER_RESOURCE,
@@ -137,10 +141,11 @@ async fn rights(client: &mut Client, principal: &str) -> Result<Rights, ClientEr
     for result in &results {
         ClientError::check("reading the brokers' configuration", result.error_code, result.error_message.as_deref())?;
     }
+
     let value = |key: &str| {
         results.iter().flat_map(|it| &it.configs).find(|it| it.name == key).and_then(|it| it.value.as_deref())
     };
-    // Apache Kafka has no switch: a broker that lists ACLs enforces them.
+    // Apache Kafka has no enforcement setting: a Kafka broker that can list ACLs also enforces them.
     let is_enforced = value(ENFORCE) == Some("true") || levels(client).await?.is_none();
     let is_super = value(SUPER_USERS).is_some_and(|users| users.split(';').any(|user| user.trim() == principal));
     Ok(Rights { acls, is_enforced, is_super })

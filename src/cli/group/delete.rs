@@ -8,17 +8,17 @@ use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-/// Delete groups that have no members, with their offsets.
+/// Delete empty groups and their committed offsets.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla group delete billing\n  ottla group delete billing audit --if-exists")]
 pub struct Args {
     /// The groups.
     #[arg(required = true, value_name = "GROUP", value_parser = value::group)]
     groups: Vec<String>,
-    /// It is fine if a group is not there.
+    /// Do not fail if a group does not exist.
     #[arg(long)]
     if_exists: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]

@@ -13,7 +13,7 @@ use crate::protocol::messages::offset_delete::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetDeleteResponsePartition,
 };
 
-/// Delete a group's offsets of topics that it does not read any more.
+/// Delete a group's committed offsets for topics that it no longer consumes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla group delete-offsets billing --topics orders")]
 pub struct Args {
@@ -31,7 +31,7 @@ pub struct Args {
         value_parser = value::topic
     )]
     topics: Vec<String>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -47,6 +47,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         OffsetDeleteRequestTopic { name: name.as_str().into(), partitions: partitions.collect() }
     };
     let topics = args.topics.iter().map(topic).collect();
+
     let mut coordinator = client.coordinator(&args.group).await?;
     let request = OffsetDeleteRequest { group_id: args.group.as_str().into(), topics };
     let response = client.ask_coordinator(&args.group, &mut coordinator, &request, |it| Some(it.error_code)).await?;
@@ -58,6 +59,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         }
         _ => {}
     }
+
     let answers = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)));
     let answers: Vec<(&str, &OffsetDeleteResponsePartition)> = answers.collect();
     if args.format == Format::Json {

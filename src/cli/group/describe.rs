@@ -13,14 +13,14 @@ use crate::protocol::consumer_protocol::CONSUMER;
 
 type Standings = BTreeMap<Partition, PartitionProgress>;
 
-/// Describe groups: type, state, members, offsets and lag.
+/// Show the type, state, members, offsets and lag of groups.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla group describe billing\n  ottla group describe billing audit --format json")]
 pub struct Args {
     /// The groups.
     #[arg(required = true, value_name = "GROUP", value_parser = value::group)]
     groups: Vec<String>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -49,7 +49,7 @@ fn lag(standings: &Standings) -> i64 {
     standings.values().filter_map(|standing| standing.lag()).sum()
 }
 
-/// Returns a group as JSON, with the same keys for both types. A key is null if groups of that type do not have it.
+/// Returns a group as JSON. Classic and consumer groups have the same keys; a key that does not apply to the group's type is null.
 pub(in crate::cli) fn json(name: &str, group: &Group, standings: &Standings) -> Value {
     let offsets = standings.iter().map(|(partition, standing)| standing.json(partition));
     json!({"group": name, "state": group.state, "type": group.kind.name(), "protocol_type": group.protocol_type,
@@ -76,6 +76,7 @@ fn print(name: &str, group: &Group, standings: &Standings) -> Result<(), Failure
     lines.push(("Coordinator", group.coordinator.to_string()));
     lines.push(("Members", group.members.len().to_string()));
     lines.push(("Lag", lag(standings).to_string()));
+
     print_text(
         &lines
             .iter()

@@ -1,4 +1,4 @@
-//! A group as its coordinator describes it, whichever of the two protocols its members speak.
+//! Describes a group in one format for both the classic and the consumer (KIP-848) protocol.
 
 use bytes::Bytes;
 
@@ -11,9 +11,9 @@ use crate::protocol::messages::consumer_group_describe as modern;
 use crate::protocol::messages::describe_groups as classic;
 use crate::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 
-/// The state of a group that does not exist.
+/// The state that brokers report for a group that does not exist.
 const DEAD: &str = "Dead";
-/// The values of [`modern::Member::member_type`].
+/// The value of [`modern::Member::member_type`] for a member that uses the classic protocol.
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
@@ -39,13 +39,13 @@ impl Kind {
 pub(in crate::cli) struct Group {
     pub(in crate::cli) kind: Kind,
     pub(in crate::cli) state: String,
-    /// The broker that coordinates it.
+    /// The broker id of the group coordinator.
     pub(in crate::cli) coordinator: i32,
-    /// What the members are: consumers, or something else that shares work, like Kafka Connect.
+    /// The protocol type: `consumer`, or that of another application such as Kafka Connect.
     pub(in crate::cli) protocol_type: String,
-    /// The protocol that the members agreed on, for consumers the assignor; empty before that.
+    /// The protocol that the members selected (for consumers, the assignor). Empty until one is selected.
     pub(in crate::cli) protocol: String,
-    /// The group's epoch, and the epoch of its last assignment. A classic group reports neither.
+    /// The group epoch and the assignment epoch, or `None` for a classic group.
     pub(in crate::cli) epochs: Option<(i32, i32)>,
     pub(in crate::cli) members: Vec<Member>,
 }
@@ -56,9 +56,9 @@ pub(in crate::cli) struct Member {
     pub(in crate::cli) instance: Option<String>,
     pub(in crate::cli) client: String,
     pub(in crate::cli) host: String,
-    /// The protocol that it speaks: a group of consumers may have members of both (KIP-848).
+    /// The member's protocol. A consumer group can mix classic and KIP-848 members.
     pub(in crate::cli) kind: Option<Kind>,
-    /// The member's epoch. A classic group reports none.
+    /// The member epoch, or `None` in a classic group.
     pub(in crate::cli) epoch: Option<i32>,
     pub(in crate::cli) share: Assignment,
     /// The target assignment. In a classic group it equals `share`.
@@ -68,14 +68,14 @@ pub(in crate::cli) struct Member {
 /// A member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Assignment {
-    /// The partitions by topic, both in order.
+    /// The assigned partitions of each topic, sorted by topic and partition.
     Partitions(Vec<(String, Vec<i32>)>),
-    /// An assignment that is no consumer's, of this many bytes.
+    /// An assignment that is not in the consumer protocol format. Holds its size in bytes.
     Other(usize),
 }
 
 impl Group {
-    /// The assignor, if this is a group of consumers that has agreed on one.
+    /// Returns the assignor, if this is a group of consumers that has selected one.
     pub(in crate::cli) fn assignor(&self) -> Option<&str> {
         (self.protocol_type == CONSUMER && !self.protocol.is_empty()).then_some(&*self.protocol)
     }
@@ -106,7 +106,7 @@ impl Group {
 }
 
 impl Member {
-    /// The target assignment, if the member does not have it yet.
+    /// Returns the target assignment if it differs from the current assignment.
     pub(in crate::cli) fn moving_to(&self) -> Option<&Assignment> {
         (self.target != self.share).then_some(&self.target)
     }
@@ -167,13 +167,13 @@ impl Assignment {
     }
 }
 
-/// Asks the coordinator to describe a group.
+/// Fetches a group's description from its coordinator.
 ///
 /// # Errors
-/// [`Failure::NoGroup`] if there is none of that name.
+/// Returns [`Failure::NoGroup`] if the group does not exist.
 pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result<Group, Failure> {
     let mut coordinator = client.coordinator(name).await?;
-    // Brokers before Kafka 3.7 lack this API, and later ones may have it switched off.
+    // Brokers before Kafka 3.7 do not support ConsumerGroupDescribe, and later ones may have it disabled.
     if client.broker(coordinator).await?.version(ApiKey::ConsumerGroupDescribe).is_ok() {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
         let asked = client.ask_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
@@ -184,6 +184,7 @@ pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result
             return Ok(Group::of_modern(coordinator, found));
         }
     }
+
     let request = DescribeGroupsRequest { groups: vec![name.into()], ..DescribeGroupsRequest::default() };
     let asked = client.ask_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
     let found = asked.await?.groups.into_iter().next().ok_or_else(|| unnamed(name))?;
@@ -195,7 +196,7 @@ pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result
 }
 
 fn unnamed(name: &str) -> Failure {
-    Failure::Data { what: format!("group {name}"), problem: "the coordinator's answer does not name it".to_owned() }
+    Failure::Data { what: format!("group {name}"), problem: "missing from the coordinator's response".to_owned() }
 }
 
 fn check(name: &str, code: ErrorCode, message: Option<&str>) -> Result<(), ClientError> {
@@ -204,7 +205,7 @@ fn check(name: &str, code: ErrorCode, message: Option<&str>) -> Result<(), Clien
     if code.is_error() { Err(refused()) } else { Ok(()) }
 }
 
-/// Whether there is no such group: brokers say so in an error from version 6 on, and before that in its state.
+/// Returns whether the group does not exist. DescribeGroups reports this as an error code since version 6, and as the state `Dead` before that.
 fn is_missing(group: &classic::DescribedGroup) -> bool {
     group.error_code == ErrorCode::GROUP_ID_NOT_FOUND || (!group.error_code.is_error() && group.group_state == DEAD)
 }
@@ -223,7 +224,7 @@ mod tests {
         assert!(is_missing(&group(ErrorCode::NONE, DEAD)));
         assert!(is_missing(&group(ErrorCode::GROUP_ID_NOT_FOUND, DEAD)));
         assert!(!is_missing(&group(ErrorCode::NONE, "Empty")));
-        assert!(!is_missing(&group(ErrorCode::NOT_COORDINATOR, "")), "it is somewhere else");
+        assert!(!is_missing(&group(ErrorCode::NOT_COORDINATOR, "")), "the group may exist on another coordinator");
     }
 
     #[test]
@@ -243,7 +244,7 @@ mod tests {
             Member::of_modern(modern::Member { assignment, target_assignment, ..Default::default() })
         };
         let settled = member(&[("b", &[1, 0]), ("a", &[2])], &[("a", &[2]), ("b", &[0, 1])]);
-        assert_eq!(settled.moving_to(), None, "the same, in another order");
+        assert_eq!(settled.moving_to(), None, "the assignments differ only in order");
         let moving = member(&[("a", &[0, 1])], &[("a", &[0])]);
         assert_eq!(moving.moving_to(), Some(&Assignment::Partitions(vec![("a".to_owned(), vec![0])])));
     }

@@ -7,7 +7,7 @@ use super::offsets::committed;
 use crate::cli::connect::{Connect, Failure, print_json};
 use crate::cli::value;
 
-/// Print a group's offsets as JSON, for `ottla group import`.
+/// Print a group's committed offsets as JSON, for `ottla group import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla group export billing > billing.json")]
 pub struct Args {

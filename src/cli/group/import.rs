@@ -11,21 +11,23 @@ use crate::cli::connect::{Connect, Failure, Format};
 use crate::cli::value;
 use crate::config::lenient;
 
-/// Commit the offsets that `ottla group export` printed. Without --apply it only shows what would change.
+/// Commit offsets from a file written by `ottla group export`.
+///
+/// Without --apply, only shows what would change.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla group import billing.json\n  ottla group import billing.json --group billing-2 --apply"
 )]
 pub struct Args {
-    /// The file.
+    /// The file to import.
     file: PathBuf,
-    /// The group; left out, the one that the file names. It must have no members.
+    /// The group to commit the offsets for (default: the group named in the file). It must have no active members.
     #[arg(short, long, value_parser = value::group)]
     group: Option<String>,
-    /// Do it.
+    /// Commit the offsets instead of only showing them.
     #[arg(long)]
     apply: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -52,20 +54,22 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let bytes = std::fs::read(&args.file).map_err(|error| bad(error.to_string()))?;
     let text = lenient::decode(&bytes).map_err(|error| bad(error.to_string()))?;
     let exported: Exported = serde_json::from_str(&text).map_err(|error| bad(no_json(&text, &error)))?;
+
     let group = args.group.clone().unwrap_or(exported.group);
     let mut after: BTreeMap<Partition, i64> = BTreeMap::new();
     for ExportedOffset { topic, partition, offset } in exported.offsets {
         if partition < 0 || offset < 0 {
-            return Err(bad(format!("{topic} partition {partition}: offset {offset} cannot be")));
+            return Err(bad(format!("{topic} partition {partition}, offset {offset}: negative values are not allowed")));
         }
         after.insert((topic, partition), offset);
     }
+
     let mut client = args.connect.client().await?;
     let before = committed(&mut client, &group).await?;
     apply_or_show(&mut client, args.format, &group, args.apply, (&before, &after)).await
 }
 
-/// The parser's error, with a character that only looks right, if there is one.
+/// Formats a JSON parse error, and points out a look-alike character such as a typographic quote if the line contains one.
 fn no_json(text: &str, error: &serde_json::Error) -> String {
     let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
     lenient::describe_confusable(line).map_or_else(|| error.to_string(), |cause| format!("{error} ({cause})"))

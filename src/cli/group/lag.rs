@@ -7,14 +7,16 @@ use super::offsets::{COLUMNS, standings};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
 use crate::cli::value;
 
-/// Show how far a group has come in each partition, and what is left; "-" where nothing is committed yet.
+/// Show a group's committed offset and lag for each partition.
+///
+/// Partitions without a committed offset show "-".
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla group lag billing\n  ottla group lag billing --format json")]
 pub struct Args {
     /// The group.
     #[arg(value_parser = value::group)]
     group: String,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]

@@ -9,29 +9,29 @@ use crate::protocol::messages::ListGroupsRequest;
 use crate::protocol::messages::list_groups::ListedGroup;
 use crate::protocol::value::Text;
 
-/// The states of groups of all types, as Kafka calls them.
+/// Kafka's names for the states of all group types.
 const STATES: [&str; 8] =
     ["Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "Stable", "NotReady", "Dead"];
 const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
-/// List consumer groups, of all brokers.
+/// List consumer groups.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla group list\n  ottla group list --state Empty --type consumer --format json")]
 pub struct Args {
-    /// Only groups in these states: Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling, Stable.
+    /// List only groups in these states: Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling, Stable.
     #[arg(short, long, value_delimiter = ',', value_name = "STATE,...", value_parser = value::one_of(&STATES))]
     state: Vec<String>,
-    /// Only groups of these types: classic, consumer.
+    /// List only groups of these types: classic, consumer.
     #[arg(short = 'T', long = "type", value_delimiter = ',', value_name = "TYPE,...", value_parser = value::one_of(&TYPES))]
     types: Vec<String>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// Returns the groups of all brokers that the client may see.
+/// Queries every broker and returns all groups that the client is authorized to see.
 pub(in crate::cli) async fn all_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
     let brokers: Vec<i32> = client.brokers().keys().copied().collect();
     let mut groups = Vec::new();
@@ -49,6 +49,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         |of: &[String], value: &str| of.is_empty() || of.iter().any(|wanted| wanted.eq_ignore_ascii_case(value));
     groups.retain(|group| is_wanted(&args.state, &group.group_state) && is_wanted(&args.types, &group.group_type));
     groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+
     if args.format == Format::Json {
         let group = |group: &ListedGroup| {
             json!({"group": *group.group_id, "state": *group.group_state, "type": *group.group_type,
@@ -56,6 +57,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         };
         return print_json(&json!({ "groups": groups.iter().map(group).collect::<Vec<_>>() }));
     }
+
     let row = |group: &ListedGroup| {
         let or_none = |text: &Text| if text.is_empty() { "-".to_owned() } else { text.to_string() };
         [

@@ -6,22 +6,23 @@ use super::description::{Assignment, Kind, Member, described};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
 use crate::cli::value;
 
-/// Show who is in a group, what each member reads, and what it is to read when the group has settled.
+/// Show a group's members with their current and target assignments.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla group members billing\n  ottla group members billing --format json")]
 pub struct Args {
     /// The group.
     #[arg(value_parser = value::group)]
     group: String,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
     connect: Connect,
 }
 
-/// The columns of the table, and those while partitions move from one member to another.
+/// The columns of the member table.
 const COLUMNS: [&str; 6] = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "PARTITIONS"];
+/// The columns of the member table while partitions are moving between members.
 const MOVING_COLUMNS: [&str; 7] = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "PARTITIONS", "TARGET"];
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
@@ -75,7 +76,7 @@ pub(super) fn json(member: &Member) -> Value {
            "assignment": share_json(&member.share), "target_assignment": share_json(&member.target)})
 }
 
-/// An assignment as JSON; null if it is not for a consumer.
+/// Returns an assignment as JSON, or null if it is not in the consumer protocol format.
 fn share_json(share: &Assignment) -> Value {
     let topic = |(topic, partitions): &(String, Vec<i32>)| json!({"topic": topic, "partitions": partitions});
     match share {

@@ -1,4 +1,4 @@
-//! `ottla group ...`: consumer groups, their members, and how far they have come.
+//! `ottla group ...`: manages consumer groups and their offsets.
 
 mod delete;
 mod delete_offsets;
@@ -20,9 +20,9 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// List, look at, move and delete consumer groups.
+/// Manage consumer groups and their offsets.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such group.")]
+#[command(after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, 4 no such group.")]
 pub struct Args {
     #[command(subcommand)]
     command: Command,

@@ -1,4 +1,4 @@
-//! A group's committed offsets, beside the start and end of each partition.
+//! Fetches and commits a group's offsets, and computes its lag.
 
 use std::collections::BTreeMap;
 
@@ -14,25 +14,25 @@ use crate::protocol::messages::offset_commit::{OffsetCommitRequestPartition, Off
 use crate::protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse};
 
-/// The first version of OffsetFetch that asks for several groups (KIP-709).
+/// The first OffsetFetch version that supports multiple groups (KIP-709).
 const GROUPS_FROM: i16 = 8;
-/// The first version that can refuse offsets while a transaction may still replace them (KIP-447).
+/// The first OffsetFetch version with `require_stable`, which withholds offsets that a pending transaction may replace (KIP-447).
 const STABLE_FROM: i16 = 7;
 
-/// A partition, by topic and number.
+/// A topic name and partition index.
 pub(in crate::cli) type Partition = (String, i32);
 
-/// A group's offset in one partition, and where the partition begins and ends.
+/// A group's committed offset in one partition, with the partition's log start offset and high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct PartitionProgress {
-    /// `None` if a member has the partition and has not committed yet: only the member knows where it began.
+    /// The committed offset, or `None` if the partition is assigned but has no commit yet, so only the member knows its position.
     pub(in crate::cli) committed: Option<i64>,
     pub(in crate::cli) start: i64,
     pub(in crate::cli) end: i64,
 }
 
 impl PartitionProgress {
-    /// How many of the records that are still there the group has not read.
+    /// Returns the number of retained offsets that the group has not consumed, or `None` without a committed offset.
     pub(in crate::cli) fn lag(self) -> Option<i64> {
         self.committed.map(|committed| self.end.saturating_sub(committed.max(self.start)).max(0))
     }
@@ -61,7 +61,7 @@ pub(in crate::cli) async fn committed(
     Ok(commits(client, group).await?.into_iter().map(|(partition, (offset, _))| (partition, offset)).collect())
 }
 
-/// As [`committed`], each offset with the metadata that its consumer has stored.
+/// Returns every offset that a group has committed, each with its commit metadata.
 pub(in crate::cli) async fn commits(
     client: &mut Client,
     group: &str,
@@ -78,6 +78,7 @@ pub(in crate::cli) async fn commits(
     }
     let code_of = |it: &OffsetFetchResponse| Some(it.groups.first().map_or(it.error_code, |group| group.error_code));
     let response = client.ask_coordinator(group, &mut coordinator, &request, code_of).await?;
+
     let refused = |code| ClientError::Refused { what: format!("OffsetFetch of group {group}"), code, message: None };
     let codes = response.groups.iter().map(|group| group.error_code).chain([response.error_code]);
     let of_one = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
@@ -87,6 +88,7 @@ pub(in crate::cli) async fn commits(
     if let Some(code) = codes.chain(unstable).find(|code| code.is_error()) {
         return Err(refused(code));
     }
+
     let mut found = BTreeMap::new();
     let mut add = |topic: &str, partition: i32, offset: i64, metadata: Option<&str>| {
         found.insert((topic.to_owned(), partition), (offset, metadata.unwrap_or_default().to_owned()));
@@ -105,9 +107,9 @@ pub(in crate::cli) async fn commits(
     Ok(found)
 }
 
-/// Returns the standing in each partition that the group has committed an offset for, or that one of its members has.
+/// Returns the group's progress in each partition that has a committed offset or is assigned to a member.
 ///
-/// Topics that were deleted are left out.
+/// Deleted topics are omitted.
 pub(in crate::cli) async fn standings(
     client: &mut Client,
     name: &str,
@@ -120,10 +122,12 @@ pub(in crate::cli) async fn standings(
         offsets.extend(all.map(|partition| (partition, None)));
     }
     offsets.extend(committed(client, name).await?.into_iter().map(|(partition, offset)| (partition, Some(offset))));
+
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in offsets.keys() {
         topics.entry(topic).or_default().push(*partition);
     }
+
     let mut standings = BTreeMap::new();
     for (name, partitions) in topics {
         let topic = match client.topic(name, false).await {
@@ -157,7 +161,7 @@ async fn bounds(
     Ok((offsets(start), offsets(end)))
 }
 
-/// Describes the members that must leave before the group's offsets can be set; `None` if there are none.
+/// Returns a phrase such as "its 3 members" for messages, or `None` if the group is empty. A group's offsets can be set only while it is empty.
 pub(in crate::cli) async fn active_members(client: &mut Client, group: &str) -> Result<Option<String>, Failure> {
     match described(client, group).await {
         Ok(found) => Ok(match found.members.len() {
@@ -180,7 +184,7 @@ pub(in crate::cli) async fn commit(
     commit_with_metadata(client, group, &offsets).await
 }
 
-/// As [`commit`], each offset with its metadata.
+/// Commits offsets, each with its commit metadata, for a group that has no members.
 pub(in crate::cli) async fn commit_with_metadata(
     client: &mut Client,
     group: &str,
@@ -206,6 +210,7 @@ pub(in crate::cli) async fn commit_with_metadata(
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
     };
+
     let code_of = |it: &OffsetCommitResponse| {
         it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).find(|code| code.is_error())
     };
@@ -213,7 +218,7 @@ pub(in crate::cli) async fn commit_with_metadata(
     let answers = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
     for (topic, partition) in answers {
         if partition.error_code == ErrorCode::UNKNOWN_MEMBER_ID {
-            return Err(non_empty_group(group, "members that have just joined").into());
+            return Err(non_empty_group(group, "the members that have just joined").into());
         }
         if partition.error_code.is_error() {
             let what = format!("committing for group {group}, {topic} partition {}", partition.partition_index);
@@ -223,7 +228,7 @@ pub(in crate::cli) async fn commit_with_metadata(
     Ok(())
 }
 
-/// The error for a group that has members: only they can commit its offsets.
+/// Returns the error for setting the offsets of a non-empty group. Only the members of such a group can commit.
 pub(in crate::cli) fn non_empty_group(group: &str, members: &str) -> ClientError {
     let what = format!("setting the offsets of group {group}");
     ClientError::Refused { what, code: ErrorCode::NON_EMPTY_GROUP, message: Some(format!("stop {members} first")) }

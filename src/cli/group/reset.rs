@@ -10,32 +10,34 @@ use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, pri
 use crate::cli::position::Position;
 use crate::cli::value;
 
-/// Move a group's offsets. Without --apply it only shows what would change.
+/// Reset a group's committed offsets.
+///
+/// Without --apply, only shows what would change.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Positions:\n  start                   the first record that is still there\n  end                     \
-behind the last record\n  1000                    that offset\n  @1700000000000          the first record of that time \
-(milliseconds) or later\n  +100 / -100             that many behind the first / before the end\n\n\
+    after_help = "Positions:\n  start                   the earliest retained record\n  end                     \
+    after the last record\n  1000                    that offset\n  @1700000000000          the first record at or after that time \
+    (milliseconds)\n  +100 / -100             100 records after the start / before the end\n\n\
 Examples:\n  ottla group reset billing --to start\n  ottla group reset billing --topics orders --to @1700000000000 --apply\n  \
 ottla group reset billing --shift -10 --apply"
 )]
 pub struct Args {
-    /// The group. It must have no members.
+    /// The group. It must have no active members.
     #[arg(value_parser = value::group)]
     group: String,
-    /// Only these topics; left out, those that the group has offsets of.
+    /// Reset only these topics (default: all topics for which the group has committed offsets).
     #[arg(short, long = "topics", visible_alias = "topic", value_delimiter = ',', value_name = "TOPIC,...", value_parser = value::topic)]
     topics: Vec<String>,
-    /// Where the group goes on.
+    /// The position to reset the offsets to.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, required_unless_present = "shift")]
     to: Option<Position>,
-    /// By how many records the group goes on or back from where it is.
+    /// Shift the committed offsets by this many records. A negative value rewinds.
     #[arg(long, value_name = "RECORDS", allow_hyphen_values = true, conflicts_with = "to", value_parser = value::number(i64::MIN, i64::MAX))]
     shift: Option<i64>,
-    /// Do it.
+    /// Commit the new offsets instead of only showing them.
     #[arg(long)]
     apply: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -48,13 +50,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let target = args.to.map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
     let after = wanted(&mut client, &args.topics, target, &before).await?;
     if after.is_empty() {
-        let message = format!("group {} has no offsets there; name the topics with --topics", args.group);
+        let message = format!("group {} has no committed offsets to reset; specify the topics with --topics", args.group);
         return Err(Failure::Usage(message));
     }
     apply_or_show(&mut client, args.format, &args.group, args.apply, (&before, &after)).await
 }
 
-/// Sets a group's offsets if `applied`, and prints the offsets before and after.
+/// Commits the new offsets if `applied` is set, and prints the offsets before and after.
 pub(super) async fn apply_or_show(
     client: &mut Client,
     format: Format,
@@ -69,11 +71,13 @@ pub(super) async fn apply_or_show(
         }
         commit(client, group, after).await?;
     }
+
     if format == Format::Json {
         let offset = |(partition, after): (&Partition, &i64)| json!({"topic": partition.0, "partition": partition.1, "before": before.get(partition), "after": after});
         let offsets: Vec<_> = after.iter().map(offset).collect();
         return print_json(&json!({"group": group, "applied": applied, "offsets": offsets}));
     }
+
     let row = |(partition, after): (&Partition, &i64)| {
         let before = before.get(partition).map_or_else(|| "-".to_owned(), ToString::to_string);
         [partition.0.clone(), partition.1.to_string(), before, after.to_string()]
@@ -81,20 +85,20 @@ pub(super) async fn apply_or_show(
     print_table(["TOPIC", "PARTITION", "BEFORE", "AFTER"], &after.iter().map(row).collect::<Vec<_>>())?;
     match in_the_way {
         _ if applied => Ok(()),
-        None => print_text("Nothing was changed; --apply does it.\n"),
-        Some(members) => print_text(&format!("Nothing was changed; stop {members}, then --apply does it.\n")),
+        None => print_text("Nothing was changed; pass --apply to commit these offsets.\n"),
+        Some(members) => print_text(&format!("Nothing was changed; to commit these offsets for the group, stop {members} and pass --apply.\n")),
     }
 }
 
-/// Where a group is to go on.
+/// The position to reset a group's offsets to.
 #[derive(Clone, Copy)]
 pub(in crate::cli) enum Target {
     To(Position),
-    /// So many records from where it is.
+    /// A number of records relative to the committed offset.
     Shift(i64),
 }
 
-/// The offsets at which the group is to go on: in the named topics, or in those that it has offsets of.
+/// Computes the new offsets for the topics in `named`, or, if it is empty, for all topics with committed offsets.
 pub(in crate::cli) async fn wanted(
     client: &mut Client,
     named: &[String],
@@ -106,6 +110,7 @@ pub(in crate::cli) async fn wanted(
         false => named.iter().map(String::as_str).collect(),
     };
     topics.dedup();
+
     let mut after = BTreeMap::new();
     for name in topics {
         let topic = client.topic(name, false).await?;
@@ -113,6 +118,7 @@ pub(in crate::cli) async fn wanted(
         let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
         let of_group = !named.is_empty() && matches!(target, Target::To(_));
         let partitions: Vec<i32> = partitions.into_iter().filter(|partition| of_group || is_known(partition)).collect();
+
         let start = Position::Start.resolve(client, &topic, &partitions).await?;
         let end = Position::End.resolve(client, &topic, &partitions).await?;
         let to = match target {
@@ -125,7 +131,7 @@ pub(in crate::cli) async fn wanted(
                 Target::Shift(records) => before[&key].saturating_add(records),
                 Target::To(_) => to[&partition],
             };
-            // At an offset outside of the log, each consumer would go where its own `auto.offset.reset` says.
+            // Clamp to the log's range. With an out-of-range offset, each consumer would fall back to its own `auto.offset.reset`.
             after.insert(key, offset.clamp(start[&partition], end[&partition]));
         }
     }

@@ -11,12 +11,12 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::WriteTxnMarkersRequest;
 use crate::protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 
-/// Abort the ongoing transaction of a transactional id, or the transactions that hang in a topic.
+/// Abort an ongoing transaction, or the hanging transactions of a topic.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla txn abort billing-1\n  ottla txn abort --hanging orders\n  \
 ottla txn abort --hanging orders --partition 3 --producer-id 4711\n\n\
-An abort by id fences the producer: if it still runs, it has to be restarted. An id without an ongoing transaction\n\
-is left alone. --hanging aborts only what `ottla txn list --hanging` shows, and fences no producer.")]
+Aborting by transactional id fences the producer, which must be restarted if it is still running. An id without an ongoing\n\
+transaction is not changed. --hanging aborts only the transactions that `ottla txn list --hanging` shows, and fences no producer.")]
 pub struct Args {
     /// The transactional id.
     #[arg(value_parser = value::transactional_id, required_unless_present = "hanging")]
@@ -24,13 +24,13 @@ pub struct Args {
     /// Abort the hanging transactions of this topic.
     #[arg(long, value_name = "TOPIC", value_parser = value::topic, conflicts_with = "id")]
     hanging: Option<String>,
-    /// Only those in this partition.
+    /// Abort only the hanging transactions in this partition.
     #[arg(short, long, value_parser = value::number(0, i32::MAX), conflicts_with = "id")]
     partition: Option<i32>,
-    /// Only those of this producer.
+    /// Abort only the hanging transactions of this producer.
     #[arg(long, value_parser = value::number(0, i64::MAX), conflicts_with = "id")]
     producer_id: Option<i64>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     match (&args.id, &args.hanging) {
         (Some(id), _) => abort_ongoing(&mut client, id, args.format).await,
         (None, Some(topic)) => abort_hanging(&mut client, topic, args).await,
-        (None, None) => Err(Failure::Usage("a transactional id or --hanging TOPIC is wanted".to_owned())),
+        (None, None) => Err(Failure::Usage("specify a transactional id or --hanging TOPIC".to_owned())),
     }
 }
 
@@ -51,18 +51,20 @@ async fn abort_ongoing(client: &mut Client, id: &str, format: Format) -> Result<
     let told = coordinator.describe(client).await?;
     let state = told.transaction_state.as_str();
     if state == "PrepareCommit" {
-        let (what, message) = (format!("aborting {id}"), Some("its transaction is committed already".to_owned()));
+        let (what, message) = (format!("aborting {id}"), Some("the transaction is already committed".to_owned()));
         return Err(ClientError::Refused { what, code: ErrorCode::INVALID_TXN_STATE, message }.into());
     }
+
     let fences = state == "Ongoing";
     if fences {
         coordinator.fence(client, told.transaction_timeout_ms).await?;
     }
+
     let name = value::shown(id);
     match (format, fences) {
         (Format::Json, _) => print_json(&json!({"transactional_id": id, "state_before": state, "fenced": fences})),
         // The producer may have committed between the two requests.
-        (_, true) => print_text(&format!("The producer of {name} is fenced. What it had not committed is aborted.\n")),
+        (_, true) => print_text(&format!("The producer of {name} is fenced. Its uncommitted records are aborted.\n")),
         (_, false) => print_text(&format!("Nothing to abort: the state of {name} is {state}.\n")),
     }
 }
@@ -77,9 +79,10 @@ async fn abort_hanging(client: &mut Client, topic: &str, args: &Args) -> Result<
             Err(error) => eprintln!("ottla: {error}"),
         }
     }
+
     match args.format {
         Format::Json => print_json(&json!({ "aborted": aborted.iter().map(Hanging::json).collect::<Vec<_>>() }))?,
-        Format::Table if of == 0 => print_text("Nothing to abort: no such transaction hangs.\n")?,
+        Format::Table if of == 0 => print_text("Nothing to abort: no matching hanging transaction.\n")?,
         Format::Table => print_text("Aborted:\n").and_then(|()| hanging::print(&aborted))?,
     }
     if aborted.len() == of { Ok(()) } else { Err(Failure::Partial { failed: of - aborted.len(), of }) }
@@ -88,13 +91,13 @@ async fn abort_hanging(client: &mut Client, topic: &str, args: &Args) -> Result<
 async fn write_marker(client: &mut Client, Hanging { start, producer, .. }: &Hanging) -> Result<(), ClientError> {
     let (topic, partition, producer_id) = (start.topic.as_str(), start.partition, producer.producer_id);
     let leaders = group_by_leader(&client.topic(topic, false).await?, &[partition])?;
-    let (leader, partition_indexes) = leaders.into_iter().next().expect("one partition was asked for");
+    let (leader, partition_indexes) = leaders.into_iter().next().expect("one partition was requested");
     let marker = WritableTxnMarker {
         producer_id,
         producer_epoch: i16::try_from(producer.producer_epoch).unwrap_or(-1),
         transaction_result: false,
         topics: vec![WritableTxnMarkerTopic { name: topic.into(), partition_indexes }],
-        // A higher one would fence the real coordinator in Kafka. It is -1 before the producer's first marker.
+        // In Kafka, a higher epoch would fence the real coordinator. The epoch is -1 before the producer's first marker.
         coordinator_epoch: producer.coordinator_epoch.max(0),
         ..WritableTxnMarker::default()
     };

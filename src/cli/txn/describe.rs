@@ -7,7 +7,7 @@ use crate::cli::client::TransactionCoordinator;
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
 use crate::cli::value;
 
-/// Describe transactional ids: producer, state, age, timeout and partitions.
+/// Show the producer, state, age, timeout and partitions of transactional ids.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla txn describe billing-1\n  ottla txn describe billing-1 billing-2 --format json"
@@ -16,7 +16,7 @@ pub struct Args {
     /// The transactional ids.
     #[arg(required = true, value_name = "ID", value_parser = value::transactional_id)]
     ids: Vec<String>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     for id in &args.ids {
         let mut coordinator = TransactionCoordinator::of(id);
         let told = coordinator.describe(&mut client).await?;
-        all.push(Known { coordinator: coordinator.broker().expect("it has answered"), told });
+        all.push(Known { coordinator: coordinator.broker().expect("the coordinator has responded"), told });
     }
     match args.format {
         Format::Json => print_json(&json!({ "transactions": all.iter().map(Known::json).collect::<Vec<_>>() })),
@@ -41,8 +41,8 @@ fn text(known: &Known) -> String {
     let told = &known.told;
     let meaning = match told.transaction_state.as_str() {
         "Empty" => " (its producer has not begun a transaction)",
-        "Ongoing" => " (read_committed consumers wait until its producer or its timeout ends it)",
-        "PrepareCommit" | "PrepareAbort" => " (decided; if it stays so, one of its partitions takes no writes)",
+        "Ongoing" => " (read_committed consumers wait until the transaction ends or times out)",
+        "PrepareCommit" | "PrepareAbort" => " (decided; if this state persists, one of its partitions is not accepting writes)",
         _ => "",
     };
     let mut lines = vec![

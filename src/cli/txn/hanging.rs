@@ -1,7 +1,6 @@
-//! Finds hanging transactions: those that are open in a partition to which no coordinator will send a marker.
+//! Finds hanging transactions: transactions that are open in a partition to which no coordinator will send a marker.
 //!
-//! The partitions are asked before and after the coordinators. A coordinator has a partition from before a sound
-//! transaction's first record until after its marker, so no guess from a transaction's age is needed.
+//! The partitions are queried both before and after the coordinators. A coordinator lists a partition from before a healthy transaction's first record until after its marker, so detection does not have to guess from the transaction's age.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +12,17 @@ use crate::cli::connect::{Failure, print_table};
 use crate::protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use crate::protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
 
-/// The producer ids in one ListTransactions request.
+/// The maximum number of producer ids in one ListTransactions request.
 const LISTED_AT_ONCE: usize = 2_000;
 
-/// Where to look: in all topics or in one, in all its partitions or in one.
+/// The topic and partition to search. `None` means all topics or all partitions.
 #[derive(Clone, Copy)]
 pub(in crate::cli) struct Scope<'a> {
     pub(in crate::cli) topic: Option<&'a str>,
     pub(in crate::cli) partition: Option<i32>,
 }
 
-/// Where a transaction begins.
+/// The partition and offset of a transaction's first record.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::cli) struct Start {
     pub(in crate::cli) topic: String,
@@ -56,10 +55,10 @@ pub(in crate::cli) fn print(all: &[Hanging]) -> Result<(), Failure> {
     print_table(["TOPIC", "PARTITION", "FIRST-OFFSET", "PRODUCER-ID", "REASON"], &rows)
 }
 
-/// Returns the hanging transactions, by topic, partition and offset.
+/// Returns the hanging transactions, sorted by topic, partition and offset.
 pub(in crate::cli) async fn find(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>, ClientError> {
     if let Some(name) = scope.topic {
-        // A topic or partition that the user has mistyped is not waited for.
+        // Fail immediately on a mistyped topic or partition instead of retrying.
         group_by_leader(&client.topic(name, false).await?, scope.partition.as_slice())?;
     }
     with_retries(client, async |client| find_once(client, scope).await).await
@@ -73,6 +72,7 @@ async fn find_once(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>
         let filter = ListTransactionsRequest { producer_id_filters: some.to_vec(), ..Default::default() };
         owners.extend(known::all(client, &filter).await?.into_iter().map(|known| (known.told.producer_id, known)));
     }
+
     let still_open =
         open_transactions(client, scope).await?.into_iter().filter(|(start, _)| before.contains_key(start));
     let hanging = still_open.filter_map(|(start, producer)| {
@@ -83,7 +83,7 @@ async fn find_once(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>
     Ok(hanging.collect())
 }
 
-/// Says why no marker will come; `None` if one will.
+/// Returns why the transaction will never receive a marker, or `None` if it is not hanging.
 fn reason(start: &Start, owner: Option<&Known>) -> Option<String> {
     let Some(owner) = owner else { return Some("no coordinator knows this producer id".to_owned()) };
     let (id, state) = (owner.id(), &owner.told.transaction_state);
@@ -94,7 +94,7 @@ fn reason(start: &Start, owner: Option<&Known>) -> Option<String> {
     (!is_added).then(|| format!("the open transaction of {id} does not include this partition"))
 }
 
-/// Asks the leaders for the transactions that are open in their partitions.
+/// Queries the partition leaders for open transactions.
 async fn open_transactions(
     client: &mut Client,
     scope: Scope<'_>,

@@ -1,4 +1,4 @@
-//! What the coordinators of all brokers know of transactional ids.
+//! Lists and describes the transactional ids of all transaction coordinators.
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -10,27 +10,27 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_transactions::TransactionState;
 use crate::protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 
-/// The ids in one DescribeTransactions request.
+/// The maximum number of ids in one DescribeTransactions request.
 const DESCRIBED_AT_ONCE: usize = 200;
 
-/// A transactional id, as its coordinator describes it.
+/// The state of a transactional id, as reported by its coordinator.
 pub(in crate::cli) struct Known {
     pub(in crate::cli) coordinator: i32,
     pub(in crate::cli) told: TransactionState,
 }
 
 impl Known {
-    /// The id for a terminal: a client may have put any character into it.
+    /// Returns the id escaped for a terminal, because a client can put any character in it.
     pub(in crate::cli) fn id(&self) -> String {
         self.told.transactional_id.escape_debug().to_string()
     }
 
-    /// Whether the coordinator has yet to send markers for its transaction.
+    /// Returns whether the coordinator still has to send markers for the transaction.
     pub(in crate::cli) fn is_open(&self) -> bool {
         self.told.transaction_state.as_str() == "Ongoing" || self.told.transaction_state.starts_with("Prepare")
     }
 
-    /// The age of the open transaction, by this machine's clock.
+    /// Returns the age of the open transaction according to the local clock.
     fn open_for_ms(&self) -> Option<i64> {
         let began = self.told.transaction_start_time_ms;
         (self.is_open() && began >= 0).then(|| (now_ms() - began).max(0))
@@ -58,7 +58,7 @@ pub(in crate::cli) fn in_seconds(ms: i64) -> String {
     format!("{}.{}s", ms / 1000, ms % 1000 / 100)
 }
 
-/// Tries again after errors that may pass, until the client's timeout.
+/// Runs `attempt`, retrying retriable errors until the client's timeout expires.
 pub(in crate::cli) async fn with_retries<T>(
     client: &mut Client,
     attempt: impl AsyncFn(&mut Client) -> Result<T, ClientError>,
@@ -72,15 +72,14 @@ pub(in crate::cli) async fn with_retries<T>(
     }
 }
 
-/// Makes an error of a code that is one.
+/// Converts an error code into a `Result`.
 pub(in crate::cli) fn check(code: ErrorCode, what: impl FnOnce() -> String) -> Result<(), ClientError> {
     if code.is_error() { Err(ClientError::Refused { what: what(), code, message: None }) } else { Ok(()) }
 }
 
-/// Describes all ids that pass a filter, in order.
+/// Describes all transactional ids that match `filter`, sorted by id.
 ///
-/// Fails if a coordinator has moved meanwhile. Neither broker may have listed its ids, and their transactions would
-/// seem to hang.
+/// Fails if a coordinator moves during the call. Neither the old nor the new broker might have listed that coordinator's ids, and their transactions would wrongly appear to be hanging.
 pub(in crate::cli) async fn all(
     client: &mut Client,
     filter: &ListTransactionsRequest,
@@ -89,6 +88,7 @@ pub(in crate::cli) async fn all(
     let mut brokers: Vec<i32> = before.iter().map(|(broker, _)| *broker).collect();
     brokers.sort_unstable();
     brokers.dedup();
+
     let mut all = Vec::new();
     for coordinator in brokers {
         let listed = client.ask_broker(coordinator, filter).await?;
@@ -105,6 +105,7 @@ pub(in crate::cli) async fn all(
             }
         }
     }
+
     if leaderships(client).await? != before {
         check(ErrorCode::COORDINATOR_NOT_AVAILABLE, || "listing transactions while coordinators move".to_owned())?;
     }
@@ -112,7 +113,7 @@ pub(in crate::cli) async fn all(
     Ok(all)
 }
 
-/// The broker and the epoch of each coordinator. There are none before the first transactional producer.
+/// Returns the leader and leader epoch of each coordinator partition. The list is empty until the first transactional producer has connected.
 async fn leaderships(client: &mut Client) -> Result<Vec<(i32, i32)>, ClientError> {
     match client.topic(TRANSACTIONS_TOPIC, false).await {
         Ok(topic) => Ok(topic.partitions.iter().map(|it| (it.leader_id, it.leader_epoch)).collect()),

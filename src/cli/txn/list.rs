@@ -9,20 +9,20 @@ use crate::cli::value;
 use crate::machine::transactions::State;
 use crate::protocol::messages::ListTransactionsRequest;
 
-/// List the transactional ids of all brokers, or the transactions that hang.
+/// List transactional ids or hanging transactions.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla txn list --state Ongoing\n  ottla txn list --hanging\n  \
 ottla txn list --hanging orders --format json\n\n\
-A transaction hangs if it is open in a partition and no coordinator will end it there. No timeout applies to it, and\n\
-read_committed consumers stop before it until `ottla txn abort --hanging TOPIC`.")]
+A transaction is hanging if it is open in a partition and no coordinator will end it there. It never times out, and\n\
+it blocks read_committed consumers until you run `ottla txn abort --hanging TOPIC`.")]
 pub struct Args {
-    /// Only ids in these states: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort.
+    /// List only ids in these states: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort.
     #[arg(short, long, value_delimiter = ',', value_name = "STATE,...", value_parser = value::one_of(&State::NAMES))]
     state: Vec<String>,
-    /// List hanging transactions instead, with the reason: of this topic, or of all.
+    /// List the hanging transactions of this topic (or of all topics) instead, with the reason for each.
     #[arg(long, value_name = "TOPIC", value_parser = value::topic, conflicts_with = "state")]
     hanging: Option<Option<String>>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -38,10 +38,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             Format::Table => hanging::print(&found),
         };
     }
+
     let state_filters = args.state.iter().map(|state| state.as_str().into()).collect();
     let filter = ListTransactionsRequest { state_filters, ..Default::default() };
     let mut all = with_retries(&mut client, async |client| known::all(client, &filter).await).await?;
-    // An id may have left its state between being listed and being described.
+    // The state of an id may have changed between ListTransactions and DescribeTransactions.
     all.retain(|known| args.state.is_empty() || filter.state_filters.contains(&known.told.transaction_state));
     if args.format == Format::Json {
         return print_json(&json!({ "transactions": all.iter().map(Known::json).collect::<Vec<_>>() }));

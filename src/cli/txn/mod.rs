@@ -1,4 +1,4 @@
-//! `ottla txn ...`: transactions, as their coordinators and their partitions know them.
+//! `ottla txn ...`: inspects and aborts transactions.
 
 mod abort;
 mod describe;
@@ -11,9 +11,9 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// List, look at and abort transactions.
+/// List, describe and abort transactions.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, \
+#[command(after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, \
 4 no such transactional id, topic or partition.")]
 pub struct Args {
     #[command(subcommand)]
