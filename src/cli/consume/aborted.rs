@@ -1,4 +1,4 @@
-//! Tells which batches of a fetch are not for the user: markers, and those of aborted transactions.
+//! Identifies the fetched batches that a consumer must skip: transaction markers and batches of aborted transactions.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::messages::fetch::AbortedTransaction;
 
-/// The aborted transactions that a broker has named beside one partition's batches.
+/// The aborted transactions that a Fetch response lists for one partition.
 pub(in crate::cli) struct Aborted {
-    /// Those that begin behind the batches seen so far, the next one last.
+    /// The aborted transactions that start after the batches seen so far, in descending offset order.
     ahead: Vec<AbortedTransaction>,
-    /// The producers of those that have begun, until their markers come.
+    /// The producers with an aborted transaction that has started and whose marker has not been seen yet.
     producers: BTreeSet<i64>,
 }
 
@@ -20,7 +20,7 @@ impl Aborted {
         Self { ahead, producers: BTreeSet::new() }
     }
 
-    /// Whether the reader passes over this batch. It asks for each batch, in order.
+    /// Returns whether the consumer must skip this batch. Must be called for every batch, in order.
     pub(in crate::cli) fn hides(&mut self, batch: &BatchHeader) -> bool {
         while let Some(begun) = self.ahead.pop_if(|it| it.first_offset < batch.next_offset()) {
             self.producers.insert(begun.producer_id);

@@ -6,12 +6,12 @@ use crate::cli::position::Position;
 use crate::cli::value;
 use crate::config::lenient;
 
-/// Read records of a topic.
+/// Consume records from a topic.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Positions (--offset):\n  start, end              the first record, behind the last one\n  47                      that offset\n  \
-+5, -5                  5 records behind the start, before the end\n  @1700000000000          the first record of that time (milliseconds) or later\n\n\
-Format:\n  json                    one JSON object a line\n  \
+    after_help = "Positions (--offset):\n  start, end              the first record, or after the last record\n  47                      that offset\n  \
+    +5, -5                  5 records after the start, or before the end\n  @1700000000000          the first record at or after that time (milliseconds)\n\n\
+Format:\n  json                    one JSON object per line\n  \
 %t topic  %p partition  %o offset  %e leader epoch  %d timestamp  %k key  %v value  %h headers  %H number of headers\n  \
 %K %V lengths of key and value (-1: null)  %a attributes  %x producer id  %y producer epoch\n  \
 %[ log start  %| last stable offset  %] high watermark  %% percent\n  \
@@ -19,48 +19,46 @@ Format:\n  json                    one JSON object a line\n  \
 Examples:\n  ottla consume orders\n  ottla consume orders:0,1 --offset -10 --exit-at-end\n  \
 ottla consume orders --offset @1700000000000 --num 100 --format '%t %p %o %k %v\\n'\n  \
 ottla consume orders --format json | jq .value\n  ottla consume orders --group billing --exit-at-end\n\n\
-Exit codes: 0 done, 1 refused or damaged data, 2 wrong arguments, 3 no broker answered, 4 no such topic or partition."
+Exit codes: 0 success, 1 rejected or corrupt data, 2 invalid arguments, 3 no broker responded, 4 no such topic or partition."
 )]
 pub struct Args {
-    /// The topic, and which of its partitions; left out, all.
+    /// The topic, optionally with a list of partitions (default: all partitions).
     #[arg(value_name = "TOPIC[:PARTITION,...]", value_parser = chosen)]
     pub(super) topic: Chosen,
-    /// Read as a member of this group: its partitions, from where it has committed on. However the command ends, it
-    /// commits what it has printed; what a pipe has taken counts, so that `--num 10` suits a group better than `|
-    /// head`.
+    /// Consume as a member of this group, starting at its committed offsets. The offsets of printed records are committed however the command exits. Records written to a pipe count as printed, so prefer `--num 10` to `| head` with a group.
     #[arg(short, long, value_name = "GROUP", value_parser = value::group)]
     pub(super) group: Option<String>,
-    /// Where to begin; for a group, where it has not committed yet.
+    /// The position to start at. With --group, applies only to partitions without a committed offset.
     #[arg(short, long, default_value = "start", allow_hyphen_values = true, value_name = "POSITION")]
     pub(super) offset: Position,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(short, long, value_name = "COUNT", value_parser = value::number(0, u64::MAX))]
     pub(super) num: Option<u64>,
     /// Stop at the end of all partitions.
     #[arg(short, long, visible_alias = "exit")]
     pub(super) exit_at_end: bool,
-    /// Leave out the records of aborted transactions. A partition then ends before its oldest open transaction.
+    /// Skip the records of aborted transactions, and read each partition only up to its oldest open transaction.
     #[arg(long)]
     pub(super) read_committed: bool,
-    /// How a record is printed: a template, or `json`.
+    /// The output format for each record: a template, or `json`.
     #[arg(short, long, default_value = r"%v\n")]
     pub(super) format: Template,
     #[command(flatten)]
     pub(super) connect: Connect,
 }
 
-/// A topic and some of its partitions; all, if the list is empty.
+/// A topic and the partitions to consume. An empty list means all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Chosen {
     pub(super) topic: String,
     pub(super) partitions: Vec<i32>,
 }
 
-/// Reads a topic and its partitions, like `orders:0,2`.
+/// Parses a topic and an optional partition list, like `orders:0,2`.
 fn chosen(text: &str) -> Result<Chosen, String> {
     let (name, partitions) = match lenient::unquoted(text).split_once(':') {
         Some((_, partitions)) if lenient::list(partitions).is_empty() => {
-            return Err("TOPIC:PARTITION,... is wanted".to_owned());
+            return Err("expected TOPIC:PARTITION,...".to_owned());
         }
         Some((name, partitions)) => (name, lenient::list(partitions)),
         None => (text, Vec::new()),

@@ -18,13 +18,14 @@ use crate::protocol::messages::{
 };
 use crate::protocol::value::Text;
 
-/// The only assignor that is offered: every consumer knows it.
+/// The only assignor that this member offers. Every consumer supports it.
 const RANGE: &str = "range";
-/// The session timeout, and how long a rebalance waits for the member.
+/// The session timeout.
 const SESSION: Duration = Duration::from_secs(30);
+/// How long a rebalance waits for this member to rejoin.
 const REBALANCE: Duration = Duration::from_secs(60);
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(3);
-/// The time between two commits.
+/// The interval between offset commits.
 const COMMIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Member {
@@ -39,7 +40,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// A member that has not joined yet. `partitions` are all of the topic.
+    /// Creates a member that has not joined yet. `partitions` lists all partitions of the topic.
     pub(super) fn new(group: &str, topic: &str, partitions: Vec<i32>) -> Self {
         let now = Instant::now();
         Self {
@@ -58,12 +59,12 @@ impl Member {
         &self.group
     }
 
-    /// Whether the member has its partitions. If not, it has to join.
+    /// Returns whether the member has an assignment. A member without one must join the group.
     pub(super) fn has_assignment(&self) -> bool {
         self.has_share
     }
 
-    /// Notes that the member now reads what [`Member::join`] returned.
+    /// Records that the member is now consuming the partitions that [`Member::join`] returned.
     pub(super) fn accept_assignment(&mut self) {
         self.has_share = true;
     }
@@ -84,6 +85,7 @@ impl Member {
                 }
                 code => return Err(self.refused("JoinGroup", code)),
             }
+
             (self.id, self.generation) = (joined.member_id.clone(), joined.generation_id);
             let assignments =
                 if joined.leader == joined.member_id { self.assign_partitions(&joined)? } else { Vec::new() };
@@ -106,6 +108,7 @@ impl Member {
                 }
                 code => return Err(self.refused("SyncGroup", code)),
             }
+
             let now = Instant::now();
             (self.heartbeat_at, self.commit_at) = (now + HEARTBEAT, now + COMMIT);
             return self.own(synced.assignment);
@@ -113,7 +116,7 @@ impl Member {
     }
 
     async fn ask_to_join(&self, client: &mut Client) -> Result<JoinGroupResponse, ClientError> {
-        let ms = |time: Duration| i32::try_from(time.as_millis()).expect("a minute or less");
+        let ms = |time: Duration| i32::try_from(time.as_millis()).expect("the timeout is at most a minute");
         let request = JoinGroupRequest {
             group_id: self.group.as_str().into(),
             session_timeout_ms: ms(SESSION),
@@ -127,14 +130,14 @@ impl Member {
         client.broker(coordinator).await?.call(&request, REBALANCE * 2).await
     }
 
-    /// Assigns the topic's partitions to the members, as the group's leader: ranges, in the order of the member ids.
+    /// Computes the range assignment as the group leader, in member id order.
     ///
-    /// Fails if a member also reads another topic, since this leader knows only its own.
+    /// Fails if a member also subscribes to another topic, because this leader only knows the partitions of its own topic.
     fn assign_partitions(&self, joined: &JoinGroupResponse) -> Result<Vec<SyncGroupRequestAssignment>, Failure> {
         let mut readers = Vec::new();
         for member in &joined.members {
             let says = Subscription::decode(member.metadata.clone()).map_err(|error| Failure::Data {
-                what: format!("what member {} of group {} reads", member.member_id, self.group),
+                what: format!("the subscription of member {} of group {}", member.member_id, self.group),
                 problem: error.to_string(),
             })?;
             let topics = says.topics;
@@ -143,10 +146,11 @@ impl Member {
             }
             if let Some(other) = topics.iter().find(|topic| **topic != self.topic.as_str()) {
                 let message =
-                    format!("group {} also reads topic {other}, which this command does not share out", self.group);
+                    format!("group {} also subscribes to topic {other}, which this command cannot assign", self.group);
                 return Err(Failure::Usage(message));
             }
         }
+
         readers.sort_unstable();
         let (each, more) = (self.partitions.len() / readers.len().max(1), self.partitions.len() % readers.len().max(1));
         let mut left = self.partitions.as_slice();
@@ -162,14 +166,14 @@ impl Member {
     /// Returns the partitions of this member's topic in an assignment.
     fn own(&self, share: Bytes) -> Result<Vec<i32>, Failure> {
         let share = Assignment::decode(share).map_err(|error| Failure::Data {
-            what: format!("the share of group {}", self.group),
+            what: format!("the assignment of group {}", self.group),
             problem: error.to_string(),
         })?;
         let of_topic = share.topics.into_iter().filter(|share| share.topic == self.topic.as_str());
         Ok(of_topic.flat_map(|share| share.partitions).collect())
     }
 
-    /// Commits and sends a heartbeat when they are due.
+    /// Commits offsets and sends a heartbeat, if they are due.
     pub(super) async fn commit_and_heartbeat(
         &mut self,
         client: &mut Client,
@@ -183,6 +187,7 @@ impl Member {
             self.commit(client, offsets).await?;
             self.commit_at = now + COMMIT;
         }
+
         let request = HeartbeatRequest {
             group_id: self.group.as_str().into(),
             generation_id: self.generation,
@@ -196,10 +201,9 @@ impl Member {
         Ok(())
     }
 
-    /// Commits these offsets, by partition.
+    /// Commits the given offset for each partition.
     ///
-    /// If the group has gone on without this member, the commit is refused, which is no error: the members that now
-    /// have its partitions read again what was not committed.
+    /// If the group has rebalanced without this member, the coordinator rejects the commit. This is not treated as an error: the new owners of the partitions consume the uncommitted records again.
     pub(super) async fn commit(&mut self, client: &mut Client, offsets: &BTreeMap<i32, i64>) -> Result<(), Failure> {
         if offsets.is_empty() {
             return Ok(());
@@ -221,6 +225,7 @@ impl Member {
             topics: vec![topic],
             ..OffsetCommitRequest::default()
         };
+
         let coordinator = client.coordinator(&self.group).await?;
         let response = client.ask_broker(coordinator, &request).await?;
         let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
@@ -228,7 +233,7 @@ impl Member {
         self.heed("OffsetCommit", failed.unwrap_or(ErrorCode::NONE))
     }
 
-    /// Leaves the group, so that the others need not wait for the session timeout.
+    /// Leaves the group, so that the other members do not have to wait for the session timeout.
     pub(super) async fn leave(&self, client: &mut Client) -> Result<(), ClientError> {
         if self.id.is_empty() {
             return Ok(());
@@ -265,7 +270,7 @@ impl Member {
     }
 }
 
-/// Whether the member has to join again.
+/// Returns whether `code` means that the member must rejoin the group.
 fn requires_rejoin(code: ErrorCode) -> bool {
     [ErrorCode::REBALANCE_IN_PROGRESS, ErrorCode::ILLEGAL_GENERATION, ErrorCode::UNKNOWN_MEMBER_ID].contains(&code)
 }

@@ -1,4 +1,4 @@
-//! `ottla consume`: reads partitions by offset, checks the batches, prints the records.
+//! `ottla consume`: fetches partitions by offset, validates the batches and prints the records.
 
 pub(super) mod aborted;
 mod args;
@@ -27,6 +27,7 @@ async fn consume(args: &Args) -> Result<(), Failure> {
     if args.num == Some(0) {
         return Ok(());
     }
+
     let mut client = args.connect.client().await?;
     client.set_reads_committed(args.read_committed);
     let topic = client.topic(name, false).await?;
@@ -41,8 +42,9 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         return Reader::new(args, client, topic, out).begin_at(offsets).run().await;
     };
     if !is_whole {
-        return Err(Failure::Usage("a member of a group reads the partitions that the group gives it".to_owned()));
+        return Err(Failure::Usage("partitions cannot be specified with --group: the group assigns them".to_owned()));
     }
+
     let mut stop = Stop::new()?;
     let member = Member::new(group, name, partitions);
     let mut reader = Reader::new(args, client, topic, out).for_member(member);

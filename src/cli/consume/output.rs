@@ -1,6 +1,6 @@
-//! Writes standard output on a thread that ends with the process: a slow pager must not delay heartbeats or signals.
+//! Writes to standard output from a detached thread, so that a slow pager cannot delay heartbeats or signal handling.
 //!
-//! [`Output`] knows to the byte which records have left this process: a member of a group commits those and no others.
+//! [`Output`] tracks exactly which records have been written, so that a group member commits only their offsets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -14,19 +14,19 @@ use tokio::sync::watch;
 
 use crate::sync::Mutex;
 
-/// How many bytes are formatted before the thread gets them.
+/// The number of formatted bytes to buffer before passing them to the writer thread.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
-/// A pipe takes this many bytes whole or not at all (`PIPE_BUF`).
+/// The largest write to a pipe that is atomic (`PIPE_BUF`).
 const PIPE_BYTES: usize = 4 << 10;
 
-/// What the thread has written, and the error that ended it.
+/// The number of bytes that the writer thread has written, and the error that stopped it, if any.
 #[derive(Debug, Default)]
 struct Taken {
     bytes: u64,
     failed: Option<io::Error>,
 }
 
-/// Once `at` bytes are written, the partition is printed up to offset `next`.
+/// Maps an output position to an offset: once `at` bytes are written, `partition` has been printed up to offset `next`.
 #[derive(Debug)]
 struct Mark {
     at: u64,
@@ -37,20 +37,20 @@ struct Mark {
 #[derive(Debug)]
 pub(super) struct Output {
     file: File,
-    /// Formatted, and not yet handed to the thread.
+    /// Formatted bytes that have not been passed to the writer thread yet.
     waiting: Vec<u8>,
-    /// How many bytes the thread was handed.
+    /// The total number of bytes passed to the writer thread.
     bytes: u64,
     marks: VecDeque<Mark>,
     printed: BTreeMap<i32, i64>,
     chunks: mpsc::Sender<Vec<u8>>,
     taken: watch::Receiver<Taken>,
-    /// False when nothing more may be written. The thread holds the lock during writes that cannot block.
+    /// Set to false to stop further writes. The writer thread holds the lock during writes that cannot block.
     may_write: Arc<Mutex<bool>>,
 }
 
 impl Output {
-    /// Starts the thread for standard output.
+    /// Starts the writer thread for standard output.
     pub(super) fn start() -> io::Result<Self> {
         Self::of(File::from(io::stdout().as_fd().try_clone_to_owned()?))
     }
@@ -65,32 +65,32 @@ impl Output {
         Ok(Self { file, waiting, bytes: 0, marks, printed, chunks, taken, may_write: goes_on })
     }
 
-    /// The buffer for the next record.
+    /// Returns the buffer to format the next record into.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.waiting
     }
 
-    /// Notes that the partition is printed up to offset `next` once all that is formatted now is written.
+    /// Records that `partition` will have been printed up to offset `next` once all bytes formatted so far are written.
     pub(super) fn mark(&mut self, partition: i32, next: i64) {
         let at = self.bytes + self.waiting.len() as u64;
         self.marks.push_back(Mark { at, partition, next });
     }
 
-    /// Whether enough has been formatted to hand it over.
+    /// Returns whether the buffer is large enough to pass to the writer thread.
     pub(super) fn is_full(&self) -> bool {
         self.waiting.len() >= CHUNK_BYTES
     }
 
-    /// Hands the thread what was formatted.
+    /// Passes the buffered bytes to the writer thread.
     pub(super) fn hand_over(&mut self) {
         if !self.waiting.is_empty() {
             self.bytes += self.waiting.len() as u64;
-            // If the thread has ended, `written` returns why.
+            // If the writer thread has exited, `written` reports the error.
             let _ = self.chunks.send(std::mem::take(&mut self.waiting));
         }
     }
 
-    /// Waits until at most `but` bytes are still to be written. The caller may drop the future and call again.
+    /// Waits until at most `but` bytes remain to be written. This method is cancel safe.
     pub(super) async fn written(&mut self, but: usize) -> io::Result<()> {
         let enough = self.bytes.saturating_sub(but as u64);
         let taken = self.taken.wait_for(|taken| taken.failed.is_some() || taken.bytes >= enough).await;
@@ -98,12 +98,12 @@ impl Output {
         taken.failed.as_ref().map_or(Ok(()), |error| Err(error.kind().into()))
     }
 
-    /// Lets nothing more leave this process, so that what [`Output::printed`] returns stays true.
+    /// Stops all further writes, so that the offsets returned by [`Output::printed`] are final.
     pub(super) fn stop(&self) {
         *self.may_write.lock() = false;
     }
 
-    /// Whether the reader of the pipe has closed it. The next write, which would fail, may be a long time away.
+    /// Returns whether the read end of the pipe is closed. Without this check, a closed pipe would go unnoticed until the next write, which may be much later.
     pub(super) fn is_closed(&self) -> bool {
         let mut looked = [PollFd::new(&self.file, PollFlags::empty())];
         poll(&mut looked, Some(&Timespec::default())).is_ok() && looked[0].revents().contains(PollFlags::ERR)
@@ -118,7 +118,7 @@ impl Output {
         &self.printed
     }
 
-    /// Switches to other partitions, which are printed from these offsets on.
+    /// Resets offset tracking to a new set of partitions and their start offsets.
     pub(super) fn begin(&mut self, offsets: BTreeMap<i32, i64>) {
         self.marks.clear();
         self.printed = offsets;
@@ -132,14 +132,14 @@ fn write_all(mut out: File, chunks: &mpsc::Receiver<Vec<u8>>, tell: &watch::Send
         let piece = if is_pipe { PIPE_BYTES } else { chunk.len() };
         for piece in chunk.chunks(piece) {
             if is_pipe {
-                // A pipe that is ready takes such a piece without blocking. The write below returns any error, too.
+                // A writable pipe accepts `PIPE_BYTES` without blocking. Poll errors are ignored because the write reports them too.
                 let _ = poll(&mut [PollFd::new(&out, PollFlags::OUT)], None);
             }
             let goes_on = goes_on.lock();
             if !*goes_on {
                 return;
             }
-            // A write to a terminal may block for ever, so the lock is not held for it.
+            // A write to a terminal may block indefinitely, so the lock is not held during it.
             let _held = (is_pipe || is_file).then_some(goes_on);
             if let Err(error) = out.write_all(piece) {
                 tell.send_modify(|taken| taken.failed = Some(error));
@@ -163,12 +163,12 @@ mod tests {
         out.begin(BTreeMap::from([(0, 10), (1, 0)]));
         out.buffer().extend_from_slice(b"ten\n");
         out.mark(0, 11);
-        assert_eq!(out.printed(), &BTreeMap::from([(0, 10), (1, 0)]), "only formatted");
+        assert_eq!(out.printed(), &BTreeMap::from([(0, 10), (1, 0)]), "the record is formatted but not written yet");
         out.hand_over();
         out.written(0).await.unwrap();
         assert_eq!(out.printed()[&0], 11);
 
-        // More than a pipe holds, while its reader does not read.
+        // Write more than the pipe can buffer while nothing reads from it.
         for next in 12..=1_011 {
             out.buffer().extend_from_slice(&[b'x'; 1_024]);
             out.mark(0, next);

@@ -1,4 +1,4 @@
-//! Reads partitions from their leaders and prints the records, alone or as a member of a group.
+//! Fetches partitions from their leaders and prints the records, either standalone or as a group member.
 
 use std::collections::BTreeMap;
 
@@ -21,15 +21,16 @@ use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::record::read_records;
 use crate::protocol::value::Records;
 
-/// How long a broker holds a fetch that finds nothing.
+/// How long the broker may hold a fetch while no records are available.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// The most bytes that a broker returns, of all partitions and of one; a larger batch still comes whole.
+/// The maximum size of a fetch response. A larger batch is still returned in full.
 const FETCH_BYTES: i32 = 16 << 20;
+/// The maximum number of bytes fetched from one partition. A larger batch is still returned in full.
 const PARTITION_BYTES: i32 = 1 << 20;
-/// What the records of one batch may take when decompressed.
+/// The maximum decompressed size of one batch.
 const BATCH_MAX_BYTES: usize = 256 << 20;
 
-/// How far one partition has been read.
+/// The read position in one partition.
 #[derive(Debug)]
 struct Cursor {
     next: i64,
@@ -48,20 +49,20 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader that has no partitions yet.
+    /// Creates a reader with no partitions assigned.
     pub(super) fn new(args: &'a Args, client: Client, topic: MetadataResponseTopic, out: Output) -> Self {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
         let left = args.num.unwrap_or(u64::MAX);
         Self { args, client, topic, name, cursors: BTreeMap::new(), left, out, member: None }
     }
 
-    /// Reads the partitions that the member's group assigns.
+    /// Makes the reader consume the partitions that the group assigns to `member`.
     pub(super) fn for_member(mut self, member: Member) -> Self {
         self.member = Some(member);
         self
     }
 
-    /// Reads these partitions from these offsets on.
+    /// Sets the partitions to consume and their start offsets.
     pub(super) fn begin_at(mut self, offsets: BTreeMap<i32, i64>) -> Self {
         self.turn_to(offsets);
         self
@@ -72,7 +73,7 @@ impl<'a> Reader<'a> {
         self.cursors = offsets.into_iter().map(|(index, next)| (index, Cursor { next, at_end: false })).collect();
     }
 
-    /// Reads until `--num` or `--exit-at-end` ends it. Retries errors that may pass, until the client's timeout.
+    /// Consumes until the `--num` or `--exit-at-end` condition is met. Retries retriable errors until the client's timeout expires.
     pub(super) async fn run(&mut self) -> Result<(), Failure> {
         let outcome = self.read().await;
         let is_open = !matches!(outcome, Err(Failure::Io { .. }));
@@ -95,6 +96,7 @@ impl<'a> Reader<'a> {
             if self.left == 0 || (self.args.exit_at_end && at_end && trouble.is_none()) {
                 return Ok(());
             }
+
             let Some(trouble) = trouble else {
                 in_trouble_since = None;
                 continue;
@@ -107,7 +109,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Commits and sends a heartbeat if due, fetches once from each leader, and prints. Returns an error that may pass.
+    /// Commits and sends a heartbeat if due, fetches once from each leader, and prints the records. Returns `Ok(Some(_))` for a retriable error.
     async fn turn(&mut self) -> Result<Option<ClientError>, Failure> {
         if self.out.is_closed() {
             return Err(Failure::stdout(std::io::ErrorKind::BrokenPipe.into()));
@@ -117,23 +119,25 @@ impl<'a> Reader<'a> {
             self.take_share().await?;
         }
         if self.cursors.is_empty() && !self.args.exit_at_end {
-            // Other members have all partitions.
+            // All partitions are assigned to other members.
             sleep(MAX_WAIT).await;
         }
+
         let trouble = self.fetch_once().await?;
         self.print(0).await?;
         Ok(trouble)
     }
 
-    /// Joins the group, and begins at its committed offsets in the partitions that it assigns.
+    /// Joins the group and seeks to the committed offsets of the assigned partitions.
     async fn take_share(&mut self) -> Result<(), Failure> {
         self.out.hand_over();
         self.out.written(0).await.map_err(Failure::stdout)?;
-        let member = self.member.as_mut().expect("only a member takes a share");
-        // The member can commit what it has printed only as long as it has its partitions, so before it joins again.
+        let member = self.member.as_mut().expect("only a group member joins a group");
+        // Commit before rejoining: the member can commit offsets only while it still owns the partitions.
         member.commit(&mut self.client, self.out.printed()).await?;
         self.out.begin(BTreeMap::new());
         self.cursors.clear();
+
         let mine = member.join(&mut self.client).await?;
         let committed = committed(&mut self.client, member.group()).await?;
         let mut offsets = self.args.offset.resolve(&mut self.client, &self.topic, &mine).await?;
@@ -152,7 +156,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Commits what was printed and leaves the group. Retries errors that may pass, until the client's timeout.
+    /// Commits the printed offsets and leaves the group. Retries retriable errors until the client's timeout expires.
     pub(super) async fn leave_group(&mut self) -> Result<(), Failure> {
         let Some(member) = &mut self.member else { return Ok(()) };
         self.out.stop();
@@ -163,7 +167,7 @@ impl<'a> Reader<'a> {
             if had_share && !member.has_assignment() {
                 let group = member.group();
                 let group = crate::cli::value::shown(group);
-                eprintln!("ottla: group {group} has gone on without this member: what it printed last is read again");
+                eprintln!("ottla: group {group} rebalanced without this member: the last records printed will be consumed again");
             }
             let parted = match committed {
                 Ok(()) => member.leave(&mut self.client).await.map_err(Failure::from),
@@ -178,7 +182,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Hands over what was formatted, and waits until all but `but` bytes are written. Meanwhile, sends heartbeats.
+    /// Passes the buffer to the writer thread and waits until at most `but` bytes remain to be written, sending heartbeats while waiting.
     async fn print(&mut self, but: usize) -> Result<(), Failure> {
         self.out.hand_over();
         loop {
@@ -191,7 +195,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Fetches once from each leader. Returns an error that may pass.
+    /// Fetches once from each leader. Returns `Ok(Some(_))` for a retriable error.
     async fn fetch_once(&mut self) -> Result<Option<ClientError>, Failure> {
         let partitions: Vec<i32> = self.cursors.keys().copied().collect();
         let leaders = group_by_leader(&self.topic, &partitions)?;
@@ -214,7 +218,7 @@ impl<'a> Reader<'a> {
     fn request(&self, partitions: &[i32]) -> FetchRequest {
         let offsets = partitions.iter().map(|index| (*index, self.cursors[index].next));
         FetchRequest {
-            max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("half a second"),
+            max_wait_ms: i32::try_from(MAX_WAIT.as_millis()).expect("MAX_WAIT fits in an i32"),
             isolation_level: self.args.read_committed.into(),
             min_bytes: 1,
             ..fetch_request(&self.topic, offsets, FETCH_BYTES, PARTITION_BYTES)
@@ -241,10 +245,11 @@ impl<'a> Reader<'a> {
         let index = data.partition_index;
         let offset = self.cursors.get(&index).map_or(-1, |cursor| cursor.next);
         let what = format!("Fetch of partition {index} of topic {} at offset {offset}", self.name);
-        // Kafka's clients retry this error. That would never end, since the damage stays.
+        // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's disk, so retrying would never end.
         if data.error_code == ErrorCode::CORRUPT_MESSAGE {
-            return Ok(Failure::Data { what, problem: "the broker's copy is damaged there".to_owned() });
+            return Ok(Failure::Data { what, problem: "the broker's log is corrupt at this offset".to_owned() });
         }
+
         let mut bounds = None;
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             let start = self.client.list_offsets(&self.topic, &[index], OffsetSpec::Start).await?[&index].offset;
@@ -268,6 +273,7 @@ impl<'a> Reader<'a> {
                 return Ok(());
             }
         }
+
         let cursor = self.cursors.get_mut(&index).expect("looked up above");
         cursor.next = batches.next_offset();
         let end = if self.args.read_committed { data.last_stable_offset } else { data.high_watermark };
@@ -282,7 +288,7 @@ impl<'a> Reader<'a> {
         let records = read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.damaged(index, &error))?;
         for record in records {
             let record = record.map_err(|error| self.damaged(index, &error))?;
-            // The batch may begin before the offset that was asked for.
+            // The batch may start before the requested offset.
             if record.offset < wanted || self.left == 0 {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! How a record is printed: a template of `%` letters, or JSON.
+//! Record output formats: a template with `%` specifiers, or JSON.
 
 use std::io::{self, Write};
 use std::str::FromStr;
@@ -13,13 +13,13 @@ use crate::config::lenient;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::Record;
 
-/// A record with all that is known of it.
+/// A record to print, with its batch and partition metadata.
 pub(super) struct Printed<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) batch: &'a BatchHeader,
     pub(super) record: &'a Record,
-    /// The partition's log start, last stable offset and high watermark when the record was fetched.
+    /// The partition's log start offset at the time of the fetch.
     pub(super) log_start: i64,
     pub(super) last_stable: i64,
     pub(super) high_watermark: i64,
@@ -27,16 +27,16 @@ pub(super) struct Printed<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Template {
-    /// A JSON object on a line.
+    /// One JSON object per line.
     Json,
-    /// Pieces in order.
+    /// A sequence of literal text and record fields.
     Pieces(Vec<Piece>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Piece {
     Text(Vec<u8>),
-    /// A number or name of the record, by its letter.
+    /// A record field other than the key or value, identified by its specifier letter.
     Field(char),
     Key(Encoding),
     Value(Encoding),
@@ -67,7 +67,7 @@ impl FromStr for Template {
                     plain.push(escape(&mut rest)?);
                     continue;
                 }
-                '%' => match rest.next().ok_or("a lone % at the end: %% is a percent sign")? {
+                '%' => match rest.next().ok_or("trailing % in the template: use %% for a percent sign")? {
                     '%' => {
                         plain.push(b'%');
                         continue;
@@ -75,7 +75,7 @@ impl FromStr for Template {
                     'k' => Piece::Key(encoding(&mut rest)?),
                     'v' => Piece::Value(encoding(&mut rest)?),
                     field if FIELDS.contains(field) => Piece::Field(field),
-                    other => return Err(format!("%{other} stands for nothing; see --help")),
+                    other => return Err(format!("unknown specifier %{other}; see --help")),
                 },
                 other => {
                     plain.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes());
@@ -96,11 +96,11 @@ impl FromStr for Template {
 
 fn encoding(rest: &mut std::str::Chars<'_>) -> Result<Encoding, String> {
     let Some(inside) = rest.as_str().strip_prefix('{') else { return Ok(Encoding::Raw) };
-    let (name, behind) = inside.split_once('}').ok_or("a { without its }")?;
+    let (name, behind) = inside.split_once('}').ok_or("unclosed { in the template")?;
     let encoding = match name {
         "hex" => Encoding::Hex,
         "base64" => Encoding::Base64,
-        _ => return Err(format!("{{{name}}} stands for nothing: there are {{hex}} and {{base64}}")),
+        _ => return Err(format!("unknown encoding {{{name}}}: expected {{hex}} or {{base64}}")),
     };
     *rest = behind.chars();
     Ok(encoding)
@@ -147,7 +147,7 @@ fn print_field(out: &mut impl Write, letter: char, printed: &Printed<'_>) -> io:
         '[' => printed.log_start,
         '|' => printed.last_stable,
         ']' => printed.high_watermark,
-        other => unreachable!("the template was read with letter {other}"),
+        other => unreachable!("the template parser accepted the unknown specifier {other}"),
     };
     write!(out, "{number}")
 }

@@ -1,4 +1,4 @@
-//! Collects records in a batch for each partition, and says when the batches must be sent.
+//! Accumulates records in one batch per partition, and decides when the batches must be sent.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use crate::cli::client::ClientError;
 use crate::protocol::compression::Compression;
 use crate::protocol::record::Record;
 
-/// The batches of all partitions may go in one request, and brokers limit its size.
+/// The flush threshold for all batches together. They may be sent in one request, whose size the broker limits.
 const REQUEST_BYTES: usize = 8 << 20;
-/// The most that the framing of a record takes, and that of a header.
+/// The maximum encoding overhead of a record, in bytes.
 const RECORD_FRAMING: usize = 36;
 const HEADER_FRAMING: usize = 10;
 const CODEC_FRAMING: usize = 64;
@@ -24,27 +24,27 @@ pub(in crate::cli) struct Batcher {
 }
 
 impl Batcher {
-    /// A batch is full with `batch_bytes`. It has at most twice as many, unless one record alone has more.
+    /// Creates a batcher whose batches are full at `batch_bytes`. A batch never exceeds twice that size, unless a single record does.
     pub(in crate::cli) fn new(sender: Sender, batch_bytes: usize) -> Self {
         Self { sender, batch_bytes, limit_bytes: usize::MAX, batches: BTreeMap::new(), waiting_bytes: 0 }
     }
 
-    /// Keeps batches of several records within a topic's limit. A single record is sent anyway: it may compress.
+    /// Keeps multi-record batches within the topic's size limit. An oversized single record is still sent, because it may fit after compression.
     pub(super) fn limited_to(self, limit_bytes: usize) -> Self {
         Self { limit_bytes, ..self }
     }
 
-    /// Whether the record may join its partition's batch. If not, the caller flushes first.
+    /// Returns whether the record fits into its partition's batch. If it does not, the caller must flush first.
     pub(in crate::cli) fn fits(&self, partition: i32, compression: Compression, record: &Record) -> bool {
         self.batches.get(&partition).is_none_or(|(codec, batch)| {
             let bytes = batch.size_bytes() + record_bytes(record);
-            // Data that does not compress grows a little, whether this client compresses it or the broker does.
+            // Incompressible data grows slightly when this client or the broker compresses it.
             let worst_case = bytes + bytes / 32 + CODEC_FRAMING;
             *codec == compression && bytes <= 2 * self.batch_bytes && worst_case <= self.limit_bytes
         })
     }
 
-    /// Adds a record that fits. Returns whether it is time to flush.
+    /// Adds a record for which `fits` returned true. Returns whether the caller should flush.
     pub(in crate::cli) fn push(&mut self, partition: i32, compression: Compression, record: &Record) -> bool {
         let new = || (compression, self.sender.batch(partition, compression));
         let (_, batch) = self.batches.entry(partition).or_insert_with(new);
@@ -66,7 +66,7 @@ impl Batcher {
     }
 }
 
-/// The most that a record takes in a batch, before compression.
+/// Returns an upper bound on the uncompressed size of a record in a batch.
 pub(in crate::cli) fn record_bytes(record: &Record) -> usize {
     let length = |field: &Option<bytes::Bytes>| field.as_ref().map_or(0, bytes::Bytes::len);
     let headers = record.headers.iter().map(|header| HEADER_FRAMING + header.key.len() + length(&header.value));

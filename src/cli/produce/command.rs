@@ -1,4 +1,4 @@
-//! The arguments of `ottla produce`, and the loop from input to batches.
+//! The arguments of `ottla produce`, and the loop that turns input into batches.
 
 use std::time::Duration;
 
@@ -32,7 +32,9 @@ use crate::protocol::record::{Header, Record};
 /// After this long without input, the records read so far are sent.
 const LINGER: Duration = Duration::from_millis(5);
 
-/// Write records to a topic, one for each line of standard input, or for each item of JSON or row of CSV.
+/// Produce records to a topic from standard input.
+///
+/// Each line, JSON value or CSV row becomes one record.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  echo hello | ottla produce greetings\n  \
 ottla produce orders --key-separator : --compression zstd < orders.txt\n  \
@@ -43,9 +45,9 @@ ottla produce orders --header source=import --partition 3 < orders.txt\n  \
 ottla consume orders --exit-at-end --format json | ottla produce orders-copy --json --keep-partitions\n  \
 ottla produce customers --json-values --key-field id < customers.json\n  \
 ottla produce customers --csv --key-field id --encoding windows-1252 < customers.csv\n\n\
-Records without a key go to one partition after another, a batch each; those with a key go where the Java client sends them.\n\
-Exit codes: 0 all acknowledged, 1 refused or malformed input, 2 wrong arguments, 3 no broker answered, 4 no such topic or partition.")]
-// Here --key is the records' key, so the certificate's is only --tls-key.
+Records without a key are distributed round-robin, one batch per partition. Keyed records are partitioned like in the Java client.\n\
+Exit codes: 0 all acknowledged, 1 rejected or malformed input, 2 invalid arguments, 3 no broker responded, 4 no such topic or partition.")]
+// In this command --key sets the record key, so remove it as an alias of --tls-key.
 #[command(mut_arg("tls_key", |argument| argument.alias(None)))]
 pub struct Args {
     /// The topic.
@@ -54,42 +56,40 @@ pub struct Args {
     /// Write to this partition only.
     #[arg(short, long, value_parser = value::number(0, i32::MAX))]
     partition: Option<i32>,
-    /// What stands between key and value in a line, \t \n \r \0 \\ \xHH in it being escapes; a line without it has no
-    /// key, and some line must have it.
+    /// The separator between key and value in each line. Supports the escapes \t \n \r \0 \\ \xHH. A line without the separator has no key, but at least one line must contain it.
     #[arg(short = 'K', long, value_name = "SEPARATOR", conflicts_with = "key")]
     key_separator: Option<String>,
     /// The key of every record.
     #[arg(short, long)]
     key: Option<String>,
-    /// A header of every record; may be repeated.
+    /// A header to add to every record; may be repeated.
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
-    /// An empty value is a tombstone: null.
+    /// Write empty values as null (tombstones).
     #[arg(short = 'Z', long)]
     tombstone: bool,
-    /// Write every byte as it comes: a byte-order mark at the beginning, and the CR of lines that end in CR LF.
+    /// Keep a leading byte-order mark and the CR of CR LF line endings.
     #[arg(long)]
     raw: bool,
-    /// How batches are compressed: none, gzip, snappy, lz4 or zstd.
+    /// The compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = codec)]
     compression: Compression,
-    /// Who must have a record before it counts: all, 1 (the leader) or 0 (nobody; nothing is known then).
+    /// The required acknowledgments: all, 1 (leader only) or 0 (none, so delivery is not confirmed).
     #[arg(short = 'X', long, default_value = "all", value_parser = acks)]
     acks: i16,
-    /// Without a producer id: a repeated request may write twice.
+    /// Disable idempotence. A retried request may then write duplicates.
     #[arg(long)]
     no_idempotence: bool,
-    /// Write all lines in one transaction: the end of the input commits it; an error, Ctrl-C or SIGTERM aborts it.
-    /// Another producer with this id is fenced.
+    /// Write all records in one transaction, which commits at the end of the input and aborts on an error, Ctrl-C or SIGTERM. Fences any other producer with this id.
     #[arg(long, value_name = "ID", value_parser = value::transactional_id, conflicts_with = "no_idempotence")]
     transactional_id: Option<String>,
-    /// The broker aborts the transaction so many seconds after its first record.
+    /// The broker aborts the transaction this many seconds after its first record.
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds, requires = "transactional_id")]
     transaction_timeout: Duration,
-    /// How many bytes of records, before compression, make a batch; fewer if the topic's max.message.bytes is lower.
+    /// The target batch size in bytes, before compression. Batches are smaller if the topic's max.message.bytes requires it.
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = value::number(1, 64_u32 << 20))]
     batch_bytes: u32,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -112,6 +112,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     if args.shape.dry_run {
         return input::preview(&args.shape, args.key.as_deref());
     }
+
     let input = Input::new()?;
     let mut client = args.connect.client().await?;
     let highest = if args.shape.is_structured() { input.check(&args.shape)? } else { None };
@@ -120,6 +121,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     let times = if has_times { Times::of(&mut client, &args.topic).await } else { Times::default() };
     let partitioner = Partitioner::new(&topic, args.partition)?;
     highest.map_or(Ok(()), |partition| partitioner.check(&args.topic, partition))?;
+
     let limit_bytes = batch_limit(&mut client, &args.topic).await;
     let mut sender = Sender::new(client, topic, args.acks);
     if let Some(id) = &args.transactional_id {
@@ -127,6 +129,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     } else if args.acks == -1 && !args.no_idempotence {
         sender.become_idempotent().await?;
     }
+
     let keys = separator.map(|separator| Keys { separator, records: 0, with_key: 0 });
     let header =
         |(name, value): &(String, String)| Header { key: name.clone().into(), value: Some(value.clone().into()) };
@@ -140,6 +143,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         batcher: Batcher::new(sender, args.batch_bytes as usize).limited_to(limit_bytes),
         progress: input.progress("producing"),
     };
+
     if args.transactional_id.is_some() {
         Box::pin(load.transact()).await?;
         return report(args, &load.batcher.sender);
@@ -150,14 +154,14 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     result.and(report)
 }
 
-/// Returns the largest batch that the topic accepts. A client may be allowed to write without seeing the configs.
+/// Returns the largest batch size that the topic accepts, or no limit if the configs cannot be read. A client may have Write permission without DescribeConfigs.
 async fn batch_limit(client: &mut Client, topic: &str) -> usize {
     let configs = client.topic_configs(None, topic).await.unwrap_or_default();
     let limits = configs.iter().filter(|config| ["max.message.bytes", "segment.bytes"].contains(&&*config.name));
     limits.filter_map(|config| config.value.as_deref()?.parse().ok()).min().unwrap_or(usize::MAX)
 }
 
-/// Splits lines as `--key-separator` asks, and counts those that have a key.
+/// Splits lines at `--key-separator`, and counts the lines that have a key.
 struct Keys {
     separator: Vec<u8>,
     pub(super) records: u64,
@@ -172,21 +176,21 @@ impl Keys {
         (key, value)
     }
 
-    /// Returns an error if no line had the separator. Otherwise the user would miss the keys only much later.
+    /// Returns an error if no line contained the separator, so that the user notices the missing keys immediately.
     fn missed(&self, written: i64) -> Option<Failure> {
         let without = self.records > 0 && self.with_key == 0;
-        let written = if written > 0 { "all records are written without a key" } else { "nothing is written" };
+        let written = if written > 0 { "all records were written without a key" } else { "nothing was written" };
         let separator = self.separator.escape_ascii();
         without
             .then(|| Failure::Usage(format!("no line has the separator `{separator}` of --key-separator: {written}")))
     }
 }
 
-/// Makes records of the input, and batches of records.
+/// Converts the input into records and sends them in batches.
 struct Load<'a> {
     args: &'a Args,
     keys: Option<Keys>,
-    /// What `--key` and `--header` give to every record.
+    /// The key that `--key` sets for every record.
     key: Option<Bytes>,
     headers: Vec<Header>,
     times: Times,
@@ -196,7 +200,7 @@ struct Load<'a> {
 }
 
 impl Load<'_> {
-    /// Writes all input in one transaction. Unless that commits, it says on stderr what became of it.
+    /// Writes all input in one transaction. If the transaction does not commit, prints its outcome to stderr.
     async fn transact(&mut self) -> Result<(), Failure> {
         let mut stop = Stop::new()?;
         let mut outcome = tokio::select! {
@@ -205,20 +209,21 @@ impl Load<'_> {
             written = self.read_all() => written,
         };
         self.progress.erase();
-        // Ctrl-C also ends the program before this one in a pipeline, and the end of its output may come first.
+        // Ctrl-C also stops the upstream program in a pipeline, so EOF may arrive just before the signal. Wait briefly for the signal.
         if outcome.is_ok() && timeout(LINGER, stop.asked()).await.is_ok() {
             outcome = Err(Failure::Stopped);
         }
+
         let sender = &mut self.batcher.sender;
         let ended = if outcome.is_ok() { sender.commit().await } else { sender.abort().await };
         match (&outcome, &ended) {
             (Ok(()), Ok(())) => {}
             (Err(_), Ok(())) => eprintln!("ottla: the transaction is aborted"),
             (Err(_), Err(_)) => {
-                eprintln!("ottla: the transaction is not committed: the broker aborts it, or has done so")
+                eprintln!("ottla: the transaction is not committed: the broker will abort it, or already has")
             }
-            // Even a refusal may be the answer to a retry of a commit that went through.
-            (Ok(()), Err(_)) => eprintln!("ottla: the commit is not confirmed: all records count, or none"),
+            // Even an error response may belong to a retry of a commit that succeeded.
+            (Ok(()), Err(_)) => eprintln!("ottla: the commit is not confirmed: either all records are committed, or none"),
         }
         if ended.is_ok() {
             sender.wait_for_markers().await;
@@ -230,7 +235,7 @@ impl Load<'_> {
         if self.args.shape.is_structured() { self.read_records().await } else { self.read_lines().await }
     }
 
-    /// Returns the next piece of input. If that keeps it waiting, it sends the records that it has.
+    /// Returns the next input item. If none arrives within `LINGER`, flushes the buffered records before waiting further.
     async fn receive<T>(&mut self, input: &mut mpsc::Receiver<T>) -> Result<Option<T>, Failure> {
         if let Ok(ready) = input.try_recv() {
             return Ok(Some(ready));
@@ -261,12 +266,12 @@ impl Load<'_> {
         self.flush().await
     }
 
-    /// Writes the records before a mistake in the input, so that the user knows where to go on.
+    /// Flushes the records that precede an input error, so that the user knows where to resume, and returns the error.
     async fn give_up(&mut self, failure: Failure) -> Result<(), Failure> {
         if self.args.transactional_id.is_none() {
             self.flush().await?;
             let written = self.batcher.sender.records();
-            self.progress.note(&format!("records written before the mistake: {written}; none behind it"));
+            self.progress.note(&format!("records written before the error: {written}; none were written after it"));
         }
         Err(failure)
     }
@@ -289,7 +294,8 @@ impl Load<'_> {
         if let Some(line) = lines.rest() {
             self.add_line(&content(line, false)?).await?;
         }
-        // The error aborts a transaction, so none of its records stay.
+
+        // A missing separator aborts the transaction, so none of its records count as written.
         let written = if self.args.transactional_id.is_some() { 0 } else { self.batcher.sender.records() };
         let missed = self.keys.as_ref().and_then(|keys| keys.missed(written));
         if missed.is_none() || written > 0 {
@@ -362,7 +368,7 @@ fn separator(text: &str) -> Result<Vec<u8>, Failure> {
     let separator = unescape(text);
     let problem = match &separator {
         empty if empty.is_empty() => "must not be empty",
-        ended if ended.contains(&b'\n') => "must have no line feed: each line is a record",
+        ended if ended.contains(&b'\n') => "must not contain a line feed: each line is a record",
         _ => return Ok(separator),
     };
     Err(Failure::Usage(format!("--key-separator {problem}")))
@@ -375,16 +381,16 @@ fn split<'a>(line: &'a [u8], separator: &[u8]) -> (Option<&'a [u8]>, &'a [u8]) {
 
 pub(in crate::cli) fn codec(text: &str) -> Result<Compression, String> {
     Compression::from_name(&lenient::unquoted(text).to_lowercase())
-        .ok_or_else(|| "one of none, gzip, snappy, lz4, zstd is wanted".to_owned())
+        .ok_or_else(|| "expected one of none, gzip, snappy, lz4, zstd".to_owned())
 }
 
-/// Reads the number of acknowledgements.
+/// Parses the `acks` setting.
 pub(in crate::cli) fn acks(text: &str) -> Result<i16, String> {
     match &*lenient::normalize_dashes(text).to_lowercase() {
         "all" | "-1" => Ok(-1),
         "1" => Ok(1),
         "0" => Ok(0),
-        _ => Err("one of all, 1, 0 is wanted".to_owned()),
+        _ => Err("expected one of all, 1, 0".to_owned()),
     }
 }
 

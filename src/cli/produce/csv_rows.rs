@@ -1,40 +1,40 @@
-//! Cuts text into rows and cells by RFC 4180, with any line ends.
+//! Splits text into rows and cells according to RFC 4180, with any line endings.
 //!
-//! The `csv` crate does not serve here, because it accepts all input: a quote that is never closed swallows the rows
-//! behind it, without an error and without a limit.
+//! The `csv` crate is not used because it accepts any input: an unclosed quote silently consumes all following rows, without a size limit.
 
 use std::io::Read;
 
 use super::lines::LINE_MAX_BYTES;
 use crate::cli::decoded::{Decoded, without_end};
 
-/// Far more than spreadsheets and databases have. A cell takes memory even if it is empty.
+/// The maximum number of cells per row, far above spreadsheet and database limits. It bounds memory use, because even empty cells take memory.
 const CELLS_MAX: usize = 100_000;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 #[derive(Debug, Default)]
 pub(super) struct Row {
-    /// The line in which it begins.
+    /// The line number at which the row starts.
     pub(super) line: u64,
     pub(super) cells: Vec<String>,
-    /// The different separators that stand between its cells.
+    /// The distinct separator characters found in the row.
     pub(super) separators: Vec<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Plain,
-    /// Inside quotes that were opened in this line.
+    /// Inside a quoted cell. Holds the line number of the opening quote.
     Quoted(u64),
     Closed,
 }
 
 pub(super) struct Rows<R> {
     text: Decoded<R>,
-    /// Whether spaces around a cell, outside its quotes, are dropped.
+    /// Whether to trim the spaces around a cell, outside its quotes.
     trims: bool,
-    /// The lines of the next row that have been read, and the number of the first.
+    /// The lines of the next row that have been read so far.
     lines: Vec<u8>,
+    /// The line number at which the next row starts.
     line: u64,
 }
 
@@ -43,13 +43,13 @@ impl<R: Read> Rows<R> {
         Self { text, trims, lines: Vec::new(), line: 0 }
     }
 
-    /// Passes over one line, whatever it holds. Returns it, or `None` at the end.
+    /// Consumes one line without parsing it. Returns the line, or `None` at the end of the input.
     pub(super) fn skip_line(&mut self) -> Result<Option<Vec<u8>>, String> {
         let is_there = !self.lines.is_empty() || self.text.read_line(&mut self.lines, LINE_MAX_BYTES)?;
         Ok(is_there.then(|| without_end(&std::mem::take(&mut self.lines)).to_vec()))
     }
 
-    /// Returns the next line that is not blank, and leaves it.
+    /// Returns the next non-blank line without consuming it.
     pub(super) fn peek_line(&mut self) -> Result<Option<&[u8]>, String> {
         while self.lines.iter().all(|byte| b" \r\n".contains(byte)) {
             self.lines.clear();
@@ -57,7 +57,7 @@ impl<R: Read> Rows<R> {
             if !self.text.read_line(&mut self.lines, LINE_MAX_BYTES)? {
                 return Ok(None);
             }
-            // Where files were joined, it would hide the quote of the first cell.
+            // Concatenated files may have a byte-order mark mid-stream, which would hide the opening quote of the first cell.
             if self.lines.starts_with(BYTE_ORDER_MARK) {
                 self.lines.drain(..BYTE_ORDER_MARK.len());
             }
@@ -65,7 +65,7 @@ impl<R: Read> Rows<R> {
         Ok(Some(without_end(&self.lines)))
     }
 
-    /// Returns the next row. Each of `separators` ends a cell.
+    /// Parses the next row. Any byte in `separators` ends a cell.
     pub(super) fn next(&mut self, separators: &[u8]) -> Result<Option<Row>, String> {
         if self.peek_line()?.is_none() {
             return Ok(None);
@@ -99,7 +99,7 @@ impl<R: Read> Rows<R> {
                 (State::Plain, Some(b'"')) if cell.iter().rev().all(|byte| *byte == b' ') => {
                     if !cell.is_empty() && !self.trims {
                         let number = row.cells.len() + 1;
-                        return Err(format!("line {line}: cell {number} has a space before its quote: give --trim"));
+                        return Err(format!("line {line}: cell {number} has a space before its quote: pass --trim"));
                     }
                     cell.clear();
                     state = State::Quoted(line);
@@ -117,7 +117,7 @@ impl<R: Read> Rows<R> {
         match self.text.read_line(&mut self.lines, LINE_MAX_BYTES) {
             Ok(true) => Ok(()),
             Ok(false) => Err(format!("line {opened}: a quote is opened and never closed")),
-            Err(problem) => Err(format!("{problem} (inside a quote that is opened in line {opened})")),
+            Err(problem) => Err(format!("{problem} (inside a quote opened on line {opened})")),
         }
     }
 
@@ -125,7 +125,7 @@ impl<R: Read> Rows<R> {
         if row.cells.len() == CELLS_MAX {
             return Err(format!("line {}: a row has more than {CELLS_MAX} cells", row.line));
         }
-        let cell = String::from_utf8(cell).expect("UTF-8 that is cut at ASCII");
+        let cell = String::from_utf8(cell).expect("UTF-8 split at ASCII bytes stays valid");
         row.cells.push(if self.trims && state == State::Plain { cell.trim().to_owned() } else { cell });
         Ok(())
     }
@@ -133,11 +133,11 @@ impl<R: Read> Rows<R> {
 
 fn after_quote(row: &Row, line: u64, byte: u8) -> String {
     let advice = match byte {
-        b' ' => "a quote inside quotes is written twice, and --trim drops spaces around cells",
-        b',' | b';' | b'\t' | b'|' => "it is not the separator of this input",
-        _ => "a quote inside quotes is written twice",
+        b' ' => "a quote inside a quoted cell must be doubled; use --trim to drop spaces around cells",
+        b',' | b';' | b'\t' | b'|' => "that character is not the separator of this input",
+        _ => "a quote inside a quoted cell must be doubled",
     };
-    let begun = if line == row.line { String::new() } else { format!(" of the row that begins in line {}", row.line) };
+    let begun = if line == row.line { String::new() } else { format!(" of the row that starts on line {}", row.line) };
     let (byte, number) = (byte.escape_ascii(), row.cells.len() + 1);
     format!("line {line}: `{byte}` follows the closing quote of cell {number}{begun}: {advice}")
 }

@@ -1,4 +1,4 @@
-//! Reads standard input on a thread that ends with the process: a read from a terminal cannot be cancelled.
+//! Reads standard input on a detached thread, because a read from a terminal cannot be canceled.
 
 use std::io::{self, BufWriter, IsTerminal, Read, Write};
 
@@ -14,14 +14,15 @@ use crate::cli::input_file::{InputFile, stdin};
 use crate::cli::progress::Progress;
 use crate::cli::record_json::Given;
 
-/// What is read from standard input at once, and how many such pieces may wait.
+/// The number of bytes read from standard input at a time.
 const CHUNK_BYTES: usize = 64 << 10;
+/// The maximum number of queued chunks.
 const CHUNKS_WAITING: usize = 8;
-/// How many records may wait. One that is larger than a chunk is added only when no other waits.
+/// The maximum number of queued records. A record larger than a chunk is queued only when the queue is empty.
 const RECORDS_WAITING: usize = 256;
 
 pub(super) struct Input {
-    /// `None` if standard input is no regular file.
+    /// Standard input as a file, or `None` if it is not a regular file.
     file: Option<InputFile>,
 }
 
@@ -30,7 +31,7 @@ impl Input {
         Ok(Self { file: stdin().and_then(|file| InputFile::of(&file)).map_err(unreadable)? })
     }
 
-    /// Counts the bytes of standard input, unless the user types them.
+    /// Returns a progress indicator for the bytes read from standard input. It is hidden if the input is a terminal.
     pub(super) fn progress(&self, what: &str) -> Progress {
         match io::stdin().is_terminal() {
             true => Progress::hidden(),
@@ -38,8 +39,7 @@ impl Input {
         }
     }
 
-    /// Reads a file through, so that a mistake in it is found before any record is written. A pipe cannot be read
-    /// twice. Returns the highest partition that a record asks for.
+    /// Validates the whole input before any record is written, and returns the highest partition that a record specifies. Does nothing for a pipe, which cannot be read twice.
     pub(super) fn check(&self, shape: &Shape) -> Result<Option<i32>, Failure> {
         let Some(file) = &self.file else { return Ok(None) };
         let mut highest = None;
@@ -57,7 +57,7 @@ fn unreadable(source: io::Error) -> Failure {
     Failure::Io { what: "standard input", source }
 }
 
-/// Returns the bytes as they come.
+/// Returns a channel that streams standard input in chunks.
 pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
     std::thread::spawn(move || {
@@ -79,7 +79,7 @@ pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
     receiver
 }
 
-/// Returns the records of JSON or CSV as they come, each with its line.
+/// Returns a channel that streams the records parsed from JSON or CSV input, each with its line number.
 pub(super) fn records(shape: Shape, progress: Progress) -> mpsc::Receiver<Result<(u64, Given), Failure>> {
     let (sender, receiver) = mpsc::channel(RECORDS_WAITING);
     let runtime = Handle::current();
@@ -92,7 +92,7 @@ pub(super) fn records(shape: Shape, progress: Progress) -> mpsc::Receiver<Result
         };
         match structured::read(progress.reading(io::stdin().lock()), &shape, send) {
             Ok(notes) => notes.iter().for_each(|note| progress.note(note)),
-            // The receiver is gone if the command has failed for a reason of its own.
+            // The receiver is closed if the command has already failed for another reason.
             Err(failure) => drop(sender.blocking_send(Err(failure))),
         }
     });
@@ -105,7 +105,7 @@ fn bytes_of(record: &Given) -> usize {
     of(&record.key) + of(&record.value) + headers.sum::<usize>()
 }
 
-/// Prints the key and value of each record, for `--dry-run`. `key` is for records without one.
+/// Prints the key and value of each record, for `--dry-run`. `key` is the default for records without a key.
 pub(super) fn preview(shape: &Shape, key: Option<&str>) -> Result<(), Failure> {
     let mut out = BufWriter::new(io::stdout().lock());
     let notes = structured::read(io::stdin().lock(), shape, |_, record| {

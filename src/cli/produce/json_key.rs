@@ -1,4 +1,4 @@
-//! Takes a record's key from a field of a JSON object.
+//! Extracts a record key from a field of a JSON object.
 
 use std::fmt;
 
@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use crate::cli::record_json::problem;
 
-/// Returns the field's text or digits; `None` if it is null.
+/// Returns the value of a string or integer field as the key, or `None` if the field is null.
 pub(super) fn key(json: &[u8], field: &str) -> Result<Option<Bytes>, String> {
     let found = serde_json::Deserializer::from_slice(json).deserialize_map(Field(field));
     match found.map_err(|error| problem(&error))? {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.into())),
-        // Other numbers have many spellings, which would be different keys.
+        // Accept only integers: a float has many spellings, which would produce different keys.
         Value::Number(number) if !number.is_f64() => Ok(Some(number.to_string().into())),
         _ => Err(format!("the key `{field}` must be a string, an integer of at most 64 bits, or null")),
     }
@@ -37,7 +37,7 @@ impl<'de> Visitor<'de> for Field<'_> {
             if name != self.0 {
                 object.next_value::<IgnoredAny>()?;
             } else if found.replace(object.next_value().map_err(in_field)?).is_some() {
-                return Err(M::Error::custom(format!("the field `{name}` of --key-field is there twice")));
+                return Err(M::Error::custom(format!("the field `{name}` of --key-field appears twice")));
             }
         }
         let hint = if self.0.contains('.') { ": it must be a top-level field, not a nested one" } else { "" };

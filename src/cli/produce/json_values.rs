@@ -1,4 +1,4 @@
-//! Cuts JSON text into values: the elements of one array, or values that follow each other. One is in memory at a time.
+//! Splits JSON text into values: the elements of a single array, or a sequence of top-level values. Only one value is held in memory at a time.
 
 use std::io::{self, Read};
 
@@ -32,7 +32,7 @@ impl<R: Read> JsonValues<R> {
         self.state == State::InArray
     }
 
-    /// Returns the next value as it is written, and the line in which it begins.
+    /// Returns the line number and the original text of the next value.
     pub(super) fn next(&mut self) -> Result<Option<(u64, Vec<u8>)>, String> {
         match (self.state, self.skip_space()?) {
             (State::Start | State::Sequence, None) => return Ok(None),
@@ -46,13 +46,14 @@ impl<R: Read> JsonValues<R> {
             (State::Start | State::Sequence, Some(_)) => self.state = State::Sequence,
             (State::InArray, Some(b',')) => self.text.consume(1),
             (State::InArray, Some(b']')) => return self.close(),
-            (State::InArray, Some(_)) => return Err(self.before_next("`,` or `]` is wanted")),
+            (State::InArray, Some(_)) => return Err(self.before_next("expected `,` or `]`")),
             (State::InArray, None) => {}
         }
+
         let first = self.skip_space()?;
         let line = self.text.line();
         let value = match first {
-            None => return Err(format!("line {line}: the input ends before the array's `]`: it is cut short")),
+            None => return Err(format!("line {line}: the input is truncated: it ends before the array's `]`")),
             Some(b'{' | b'[' | b'"') => self.enclosed()?,
             Some(b']') if self.is_array() => return Err(self.before_next("trailing comma")),
             Some(_) => self.word()?,
@@ -60,13 +61,13 @@ impl<R: Read> JsonValues<R> {
         Ok(Some((line, value)))
     }
 
-    /// Ends the array. Lines that are arrays each would otherwise be taken apart.
+    /// Consumes the closing bracket and rejects any further input. Otherwise, input with one array per line would silently be split into elements.
     fn close(&mut self) -> Result<Option<(u64, Vec<u8>)>, String> {
         self.text.consume(1);
         match self.skip_space()? {
             None => Ok(None),
             Some(_) => Err(self.before_next(
-                "more follows the array: `jq -c '.[]'` joins arrays, and plain produce takes each line as it is",
+                "unexpected input after the array: use `jq -c '.[]'` to merge arrays, or omit the JSON flag to produce each line unchanged",
             )),
         }
     }
@@ -80,7 +81,7 @@ impl<R: Read> JsonValues<R> {
         }
     }
 
-    /// Reads an object, an array or a string. The parser reads no byte behind it, and stops at the first wrong one.
+    /// Reads an object, an array or a string. The parser does not read past the value, and stops at the first invalid byte.
     fn enclosed(&mut self) -> Result<Vec<u8>, String> {
         let line = self.text.line();
         let mut copying = Copying { text: &mut self.text, copy: Vec::new(), line, last: (line, 0) };
@@ -90,16 +91,17 @@ impl<R: Read> JsonValues<R> {
             Ok(_) => return Ok(copy),
             Err(error) if error.is_io() => return Err(io::Error::from(error).to_string()),
             Err(error) if error.is_eof() => {
-                return Err(format!("line {line}: the input ends inside the value that begins here: it is cut short"));
+                return Err(format!("line {line}: the input is truncated: it ends inside the value that starts here"));
             }
             Err(error) => error,
         };
+
         let begun =
-            if last_line == line { String::new() } else { format!(", in the value that begins in line {line}") };
-        // The wrong byte is the last one that was copied, and may be the first of a character.
+            if last_line == line { String::new() } else { format!(", in the value that starts on line {line}") };
+        // The invalid byte is the last one copied, and may be the first byte of a multi-byte character.
         let mut wrong = copy.split_off(copy.len().saturating_sub(1));
         let follows_comma = copy.iter().rfind(|byte| !is_space(**byte)) == Some(&b',');
-        // The parser misses this cause when it only skips a value.
+        // serde_json does not report a trailing comma as such when it is only skipping a value.
         let why = if follows_comma && matches!(wrong[..], [b'}' | b']']) {
             "trailing comma".to_owned()
         } else {
@@ -125,7 +127,7 @@ impl<R: Read> JsonValues<R> {
             Err(_) => {
                 let word = if word.is_empty() { self.text.peek()?.into_iter().collect() } else { word };
                 let found = shown(&String::from_utf8_lossy(&word[..word.len().min(20)]));
-                Err(format!("line {line}, column {column}: a JSON value is wanted, not `{found}`{}", lookalike(&word)))
+                Err(format!("line {line}, column {column}: expected a JSON value, found `{found}`{}", lookalike(&word)))
             }
         }
     }
@@ -135,13 +137,13 @@ impl<R: Read> JsonValues<R> {
     }
 }
 
-/// Hands the parser a byte at a time, and keeps a copy.
+/// A reader that feeds the parser one byte at a time and keeps a copy of the bytes.
 struct Copying<'a, R> {
     text: &'a mut Decoded<R>,
     copy: Vec<u8>,
-    /// Where the value begins.
+    /// The line number at which the value starts.
     line: u64,
-    /// Line and column of the last byte.
+    /// The line and column of the last byte read.
     last: (u64, u64),
 }
 
@@ -162,10 +164,10 @@ impl<R: Read> Read for Copying<'_, R> {
 }
 
 fn too_long(line: u64) -> String {
-    format!("line {line}: the value that begins here is longer than {LINE_MAX_BYTES} bytes")
+    format!("line {line}: the value that starts here is longer than {LINE_MAX_BYTES} bytes")
 }
 
-/// Names the first character of `text` if it only looks like one of JSON's.
+/// Returns a hint if the first character of `text` is a look-alike of a JSON character, such as a typographic quote.
 fn lookalike(text: &[u8]) -> String {
     let first: String = String::from_utf8_lossy(&text[..text.len().min(4)]).chars().take(1).collect();
     let cause = lenient::describe_confusable(&first);
@@ -176,7 +178,7 @@ fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
 }
 
-/// Removes the space between the tokens of valid JSON. Numbers, escapes and the order of fields stay as they are.
+/// Removes the whitespace between the tokens of valid JSON. Numbers, escapes and field order are preserved.
 pub(super) fn compact(json: &mut Vec<u8>) {
     let (mut is_in_string, mut is_escaped) = (false, false);
     json.retain(|byte| {

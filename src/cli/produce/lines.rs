@@ -1,23 +1,23 @@
-//! Cuts a stream of bytes into lines of bounded length.
+//! Splits a byte stream into lines of bounded length.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::cli::connect::Failure;
 
-/// The longest line that is read; brokers take far less.
+/// The maximum line length, far above the record size that brokers accept.
 pub(super) const LINE_MAX_BYTES: usize = 128 << 20;
 
-/// Bytes that have been read, and not yet taken as lines.
+/// Buffers input bytes until they are returned as lines.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     buffer: BytesMut,
-    /// How much of the buffer is known to hold no line end.
+    /// The length of the buffer prefix that is known to contain no line feed.
     searched: usize,
     taken: u64,
 }
 
 impl Lines {
-    /// Adds bytes. The caller has taken all whole lines before.
+    /// Appends bytes to the buffer. The caller must have consumed all complete lines first.
     pub(super) fn push(&mut self, chunk: &[u8]) -> Result<(), Failure> {
         if self.buffer.len() + chunk.len() > LINE_MAX_BYTES {
             let line = self.taken + 1;
@@ -27,7 +27,7 @@ impl Lines {
         Ok(())
     }
 
-    /// The next line, without its end.
+    /// Returns the next complete line, without its line feed.
     pub(super) fn next_line(&mut self) -> Option<Bytes> {
         let Some(more) = self.buffer[self.searched..].iter().position(|byte| *byte == b'\n') else {
             self.searched = self.buffer.len();
@@ -40,7 +40,7 @@ impl Lines {
         Some(line)
     }
 
-    /// The last line, if it has no end.
+    /// Returns the final line if the input does not end with a line feed.
     pub(super) fn rest(self) -> Option<Bytes> {
         (!self.buffer.is_empty()).then(|| self.buffer.freeze())
     }

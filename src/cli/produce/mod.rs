@@ -1,4 +1,4 @@
-//! `ottla produce`: records from standard input, which is plain lines, JSON or CSV.
+//! `ottla produce`: produces records from standard input in plain line, JSON or CSV format.
 
 mod batcher;
 mod command;

@@ -1,4 +1,4 @@
-//! Chooses the partition of each record: with a key as the Java client does, without one in turn, a batch each.
+//! Chooses the partition of each record. Keyed records are hashed like in the Java client; records without a key go round-robin, one batch per partition.
 
 use crate::cli::client::ClientError;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
@@ -22,7 +22,7 @@ impl Partitioner {
         }
     }
 
-    /// Refuses a partition that a record names and the topic lacks.
+    /// Returns an error if a record specifies a partition that the topic does not have.
     pub(super) fn check(&self, topic: &str, partition: i32) -> Result<(), ClientError> {
         match usize::try_from(partition).is_ok_and(|index| index < self.count) {
             true => Ok(()),
@@ -30,14 +30,14 @@ impl Partitioner {
         }
     }
 
-    /// The partition of a record with that key.
+    /// Returns the partition for a record with the given key.
     pub(in crate::cli) fn partition(&self, key: Option<&[u8]>) -> i32 {
         let of_key = |key| murmur2(key) as usize & 0x7fff_ffff;
         let index = key.map_or(self.next, of_key) % self.count.max(1);
-        self.fixed.unwrap_or_else(|| i32::try_from(index).expect("a partition count of the protocol"))
+        self.fixed.unwrap_or_else(|| i32::try_from(index).expect("partition counts fit in an i32"))
     }
 
-    /// Sends records without a key to the next partition from now on.
+    /// Advances to the next partition for records without a key.
     pub(in crate::cli) fn turn(&mut self) {
         self.next = (self.next + 1) % self.count.max(1);
     }

@@ -1,6 +1,6 @@
-//! Sends batches to the leaders of their partitions, and retries until they are acknowledged or the timeout is over.
+//! Sends batches to the partition leaders, and retries until they are acknowledged or the timeout expires.
 //!
-//! Only one batch of a partition is under way at a time, so a retried batch cannot overtake another.
+//! Only one batch per partition is in flight at a time, so retries cannot reorder batches.
 
 use std::collections::BTreeMap;
 
@@ -34,11 +34,11 @@ impl Batch {
     }
 }
 
-/// What one partition has acknowledged.
+/// The count and offset range of the records acknowledged for one partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::cli) struct Written {
     pub(super) records: i64,
-    /// `None` if the broker did not say (no acknowledgements).
+    /// The offset of the first record, or `None` if the broker did not report it, as with `acks=0`.
     pub(in crate::cli) first_offset: Option<i64>,
     pub(super) last_offset: Option<i64>,
 }
@@ -72,7 +72,7 @@ impl Sender {
         self.client
     }
 
-    /// Gets a producer id, so that the broker writes a retried batch only once.
+    /// Obtains a producer id, so that the broker deduplicates retried batches.
     pub(in crate::cli) async fn become_idempotent(&mut self) -> Result<(), ClientError> {
         let request = InitProducerIdRequest {
             producer_id: -1,
@@ -94,7 +94,7 @@ impl Sender {
         }
     }
 
-    /// Makes all batches from now on part of transactions. The arguments are those of [`Transactor::start`].
+    /// Makes all subsequent batches transactional. See [`Transactor::start`] for the arguments.
     pub(in crate::cli) async fn become_transactional(
         &mut self,
         id: &str,
@@ -106,11 +106,11 @@ impl Sender {
         Ok(())
     }
 
-    /// Commits what was sent since the last commit.
+    /// Commits the current transaction.
     pub(in crate::cli) async fn commit(&mut self) -> Result<(), ClientError> {
         let Some(transactor) = &mut self.transactor else { return Ok(()) };
         transactor.end(&mut self.client, true).await?;
-        // Each epoch has sequences of its own.
+        // Sequence numbers restart with each producer epoch.
         if self.producer != Some(transactor.producer()) {
             self.producer = Some(transactor.producer());
             self.sequences.clear();
@@ -118,21 +118,21 @@ impl Sender {
         Ok(())
     }
 
-    /// Aborts it, also after a send that failed or was given up half way. The caller sends nothing afterwards.
+    /// Aborts the current transaction, even after a failed or canceled send. The caller must not send anything afterwards.
     pub(super) async fn abort(&mut self) -> Result<(), ClientError> {
         let Some(transactor) = &mut self.transactor else { return Ok(()) };
         self.client.disconnect();
         transactor.end(&mut self.client, false).await
     }
 
-    /// Waits until consumers can see how the last transaction has ended.
+    /// Waits until the outcome of the last transaction is visible to consumers.
     pub(super) async fn wait_for_markers(&mut self) {
         if let Some(transactor) = &mut self.transactor {
             transactor.wait_for_markers(&mut self.client).await;
         }
     }
 
-    /// Returns an empty batch for a partition, whose batch before must have been sent.
+    /// Returns an empty batch for a partition. The partition's previous batch must have been sent.
     pub(in crate::cli) fn batch(&self, partition: i32, compression: Compression) -> Batch {
         let transactional = self.transactor.is_some();
         let builder = BatchBuilder::with_attributes(Attributes { compression, transactional, ..Attributes::default() });
@@ -143,7 +143,7 @@ impl Sender {
         })
     }
 
-    /// What has been acknowledged, by partition.
+    /// Returns the acknowledged record count and offsets of each partition.
     pub(in crate::cli) fn written(&self) -> &BTreeMap<i32, Written> {
         &self.written
     }
@@ -164,6 +164,7 @@ impl Sender {
             *sequence = advance_sequence(*sequence, records);
             left.insert(partition, Ready { bytes: builder.build(), records: records.into() });
         }
+
         let until = Instant::now() + self.client.timeout();
         loop {
             let trouble = self.send_once(&mut left).await?;
@@ -178,7 +179,7 @@ impl Sender {
         }
     }
 
-    /// Sends the batches in `left` to their leaders, and removes the acknowledged ones. Returns an error that may pass.
+    /// Sends the batches in `left` to their leaders and removes the acknowledged ones. Returns `Ok(Some(_))` for a retriable error.
     async fn send_once(&mut self, left: &mut BTreeMap<i32, Ready>) -> Result<Option<ClientError>, ClientError> {
         let partitions: Vec<i32> = left.keys().copied().collect();
         let mut errors = Vec::new();
@@ -190,7 +191,8 @@ impl Sender {
                 Err(error) => errors.push(error),
             }
         }
-        // Every answer is read, also behind a refusal: the user must learn what the other partitions have taken.
+
+        // Read every response, even after an error, so that the user learns which records the other partitions accepted.
         for (leader, partitions) in asked {
             if self.acks == 0 {
                 partitions.iter().for_each(|partition| self.note(*partition, None, left));
@@ -209,6 +211,7 @@ impl Sender {
                 errors.extend(self.accept(leader, &partition, left).await.err());
             }
         }
+
         let (mut passing, lasting): (Vec<_>, Vec<_>) = errors.into_iter().partition(ClientError::is_retriable);
         lasting.into_iter().next().map_or(Ok(passing.pop()), Err)
     }
@@ -241,7 +244,7 @@ impl Sender {
         response: &PartitionProduceResponse,
         left: &mut BTreeMap<i32, Ready>,
     ) -> Result<(), ClientError> {
-        // The leader has the batch from an earlier try already, but does not say at which offset.
+        // The leader already has the batch from an earlier attempt, but does not report its offset.
         let duplicate = response.error_code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER;
         if response.error_code.is_error() && !duplicate {
             let what = format!("Produce to partition {} of topic {}", response.index, self.name);

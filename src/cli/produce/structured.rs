@@ -1,4 +1,4 @@
-//! Makes records of JSON or CSV, as the arguments say.
+//! Parses JSON or CSV input into records, according to the command-line arguments.
 
 use std::io::Read;
 
@@ -10,10 +10,10 @@ use crate::cli::connect::Failure;
 use crate::cli::decoded::Decoded;
 use crate::cli::record_json::{self, Given};
 
-const ENCODING: &str = "name the input's encoding, like --encoding windows-1252 or --encoding utf-16le";
-const OWN_JSON: &str = "--json takes what `ottla consume --format json` prints, and --json-values any other JSON";
+const ENCODING: &str = "specify the input's encoding, like --encoding windows-1252 or --encoding utf-16le";
+const OWN_JSON: &str = "--json expects the output of `ottla consume --format json`; use --json-values for any other JSON";
 
-/// Hands each record to `take`, with its line, until that fails. Returns what the user should know about the input.
+/// Calls `take` with each record and its line number, stopping at the first error. Returns warnings about the input.
 pub(super) fn read(
     input: impl Read,
     shape: &Shape,
@@ -27,11 +27,12 @@ pub(super) fn read(
         take(line, record)
     };
     let mut notes = if shape.csv { csv(text, shape, &mut count)? } else { json(text, shape, &mut count)? };
+
     if records == 0 {
         notes.push("the input has no records".to_owned());
     }
     if let Some(field) = shape.key_field.as_ref().filter(|_| without_key > 0) {
-        notes.push(format!("records that get no key, because `{field}` is empty: {without_key} of {records}"));
+        notes.push(format!("records without a key because `{field}` is empty: {without_key} of {records}"));
     }
     Ok(notes)
 }
@@ -86,8 +87,8 @@ fn own(mut json: Vec<u8>, shape: &Shape) -> Result<Given, String> {
     Ok(Given { key, value: Some(json.into()), ..Given::default() })
 }
 
-/// Returns a note for input that is one object around a list of objects, as web services answer.
+/// Returns a hint if the input is a single object that wraps an array of objects, as web APIs often return.
 fn likely_meant(only: &Given) -> Option<&'static str> {
     let has_list = only.value.as_deref().unwrap_or_default().windows(4).any(|four| four == b"\":[{");
-    has_list.then_some("the input is one object, and so one record: `jq .NAME` takes an array out of it")
+    has_list.then_some("the input is a single object, so it becomes one record: use `jq .NAME` to extract an array from it")
 }

@@ -1,4 +1,4 @@
-//! Removes what belongs to a text file's format and not to its content: a byte-order mark, and the CR of CR LF.
+//! Strips text file artifacts from input lines: the byte-order mark, and the CR of CR LF line endings.
 
 use bytes::{Buf, Bytes};
 
@@ -7,7 +7,7 @@ use crate::cli::connect::Failure;
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
-/// A text whose lines come one by one. Its first line shows how all of them end.
+/// Normalizes text input line by line. The first line determines the line ending of the whole input.
 #[derive(Debug, Default)]
 pub(super) struct Text {
     has_begun: bool,
@@ -15,12 +15,12 @@ pub(super) struct Text {
 }
 
 impl Text {
-    /// Returns a line's content. `is_ended` says that a line feed followed the line.
+    /// Returns the content of a line. `is_ended` indicates that a line feed followed the line.
     pub(super) fn line(&mut self, mut line: Bytes, is_ended: bool) -> Result<Bytes, Failure> {
         if !std::mem::replace(&mut self.has_begun, true) {
             if is_utf_16(&line) {
                 let what =
-                    "standard input is UTF-16: convert it first (iconv -f UTF-16 -t UTF-8), or --raw takes its bytes";
+                    "standard input is UTF-16: convert it first (iconv -f UTF-16 -t UTF-8), or pass --raw to write the bytes unchanged";
                 return Err(Failure::Usage(what.to_owned()));
             }
             if line.starts_with(UTF_8_MARK) {
@@ -38,7 +38,7 @@ impl Text {
     }
 }
 
-/// Whether the first line is UTF-16: it begins with the mark, and every other byte of plain letters is 0.
+/// Returns whether the first line looks like UTF-16: it starts with a byte-order mark, and the rest is empty or contains a zero byte, as ASCII characters do in UTF-16.
 fn is_utf_16(first: &[u8]) -> bool {
     UTF_16_MARKS.iter().any(|mark| first.strip_prefix(*mark).is_some_and(|rest| rest.is_empty() || rest.contains(&0)))
 }

@@ -1,8 +1,8 @@
-//! Warns when a topic will not keep the times that records bring along, or not keep records with such times.
+//! Warns if the topic will overwrite the timestamps of input records, or if retention will delete records because of them.
 
 use crate::cli::client::Client;
 
-/// Each warning is given once.
+/// The topic's timestamp and retention settings. Each field is cleared after its warning, so that the warning is printed once.
 #[derive(Debug, Default)]
 pub(super) struct Times {
     has_append_time: bool,
@@ -10,7 +10,7 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// A client that may write but not see configs gets no warnings.
+    /// Reads the topic's settings. A client that is not authorized to read configs gets no warnings.
     pub(super) async fn of(client: &mut Client, topic: &str) -> Self {
         let configs = client.topic_configs(None, topic).await.unwrap_or_default();
         let value = |name: &str| configs.iter().find(|config| config.name == name)?.value.as_deref();
@@ -23,13 +23,13 @@ impl Times {
     pub(super) fn warning(&mut self, line: u64, timestamp: i64, now: i64) -> Option<String> {
         if std::mem::take(&mut self.has_append_time) {
             return Some(
-                "the topic has message.timestamp.type=LogAppendTime: the broker replaces all times".to_owned(),
+                "the topic has message.timestamp.type=LogAppendTime: the broker overwrites all timestamps".to_owned(),
             );
         }
         let retention = self.retention_ms.take_if(|ms| timestamp >= 0 && timestamp < now.saturating_sub(*ms))?;
         Some(format!(
             "the record in line {line} is older than the topic's retention.ms={retention}, so the broker may delete \
-             it at once: raise that, or give --new-timestamps"
+             it immediately: raise retention.ms, or pass --new-timestamps"
         ))
     }
 }
