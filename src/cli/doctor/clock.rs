@@ -1,4 +1,4 @@
-//! Checks that a service keeps this machine's clock.
+//! Checks that the host's clock is synchronized by a time service.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::cli::host::program;
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Returns whether the clock is synchronised, and which program says so.
+/// Returns whether the clock is synchronized, and the name of the program that reported this.
 pub(super) fn gather() -> Seen<(bool, &'static str)> {
     let systemd = || ask("timedatectl", &["show", "--property=NTPSynchronized", "--value"], "yes", "no");
     // The last field is the leap status, which is "Insert second" or "Delete second" on rare days.
@@ -19,16 +19,16 @@ fn ask(name: &'static str, arguments: &[&str], yes: &str, no: &str) -> Seen<(boo
     let printed = program::output(name, arguments, PATIENCE, 1024)?;
     match String::from_utf8_lossy(&printed).trim().rsplit(',').next() {
         Some(last) if last == yes || last == no => Ok((last == yes, name)),
-        _ => Err(format!("{name} does not say")),
+        _ => Err(format!("{name} did not report the synchronization status")),
     }
 }
 
 pub(super) fn judge(seen: &Seen<(bool, &'static str)>) -> Finding {
     Check::ClockSync.of(seen, |(is_synchronised, program)| match is_synchronised {
-        true => Check::ClockSync.ok(format!("{program} says that the clock is synchronised")),
+        true => Check::ClockSync.ok(format!("{program} reports that the clock is synchronized")),
         false => Check::ClockSync.warning(
-            format!("{program} says that the clock is not synchronised: retention, timeouts and certificates go by it"),
-            "sudo timedatectl set-ntp true; with chrony, `chronyc sources` shows which servers do not answer",
+            format!("{program} reports that the clock is not synchronized: retention, timeouts and certificate validation depend on it"),
+            "sudo timedatectl set-ntp true; with chrony, `chronyc sources` shows which servers are unreachable",
         ),
     })
 }

@@ -1,4 +1,4 @@
-//! Gathers what the cluster says of itself.
+//! Collects the state of the cluster from its brokers.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use crate::server::handlers::enforce::ENFORCE;
 
 pub(super) struct Cluster {
     pub(super) id: Option<String>,
-    /// The brokers that are heard.
+    /// The brokers that are online.
     pub(super) peers: Vec<Peer>,
-    /// How many brokers there are, heard or not.
+    /// The total number of brokers, including offline brokers.
     pub(super) brokers: usize,
-    /// What `ottla cluster status` finds wrong.
+    /// The problems that `ottla cluster status` reports.
     pub(super) problems: Seen<Vec<String>>,
-    /// Its level, and the newest that the broker which was asked knows.
+    /// The current cluster version, and the newest version that the queried broker supports.
     pub(super) levels: Seen<Option<(i16, i16)>>,
-    /// For each topic, the fewest replicas that one of its partitions has.
+    /// The lowest replica count among the partitions of each topic.
     pub(super) topics: BTreeMap<String, usize>,
     pub(super) enforces_acls: Seen<bool>,
     replicas: BTreeMap<i32, u64>,
@@ -29,13 +29,13 @@ pub(super) struct Cluster {
 
 pub(super) struct Peer {
     pub(super) id: i32,
-    /// `None` if it is too old to tell.
+    /// The broker's version and clock skew, or `None` if its release is too old to report them.
     pub(super) told: Seen<Option<Told>>,
 }
 
 pub(super) struct Told {
     pub(super) version: String,
-    /// By how much its clock is at least ahead of this machine's; below 0, behind.
+    /// A lower bound on how far the broker's clock is ahead of the local clock. Negative if it is behind.
     pub(super) ahead_ms: i64,
 }
 
@@ -46,7 +46,7 @@ impl Cluster {
 }
 
 pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Seen<Cluster> {
-    let client = client.as_mut().map_err(|_| "no broker could be asked")?;
+    let client = client.as_mut().map_err(|_| "no broker could be queried")?;
     let metadata = client.metadata(None, false).await.map_err(|error| error.to_string())?;
     let (mut topics, mut replicas) = (BTreeMap::new(), BTreeMap::new());
     for topic in &metadata.topics {
@@ -54,10 +54,12 @@ pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Seen<Clust
         topics.extend(topic.name.as_deref().map(str::to_owned).zip(fewest));
         topic.partitions.iter().flat_map(|it| &it.replica_nodes).for_each(|id| *replicas.entry(*id).or_default() += 1);
     }
+
     let mut peers = Vec::new();
     for id in metadata.brokers.iter().map(|broker| broker.node_id) {
         peers.push(Peer { id, told: told(client, id).await.map_err(|error| error.to_string()) });
     }
+
     let health = look(client).await.map_err(|error| error.to_string());
     Ok(Cluster {
         id: metadata.cluster_id.as_deref().map(str::to_owned),
@@ -72,11 +74,11 @@ pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Seen<Clust
 }
 
 async fn told(client: &mut Client, id: i32) -> Result<Option<Told>, ClientError> {
-    // The connection is opened first, so that a login does not widen the span below.
+    // Connect first, so that authentication does not add to the round trip measured below.
     client.broker(id).await?;
     let asked_ms = now_ms();
     let Some(report) = client.report(id).await? else { return Ok(None) };
-    // A broker with this machine's time would tell one between the question and the answer.
+    // A broker whose clock matches the local clock reports a time between the request and the response.
     let nearest_ms = report.time_ms.clamp(asked_ms, now_ms().max(asked_ms));
     Ok(Some(Told { ahead_ms: report.time_ms.saturating_sub(nearest_ms), version: report.version }))
 }

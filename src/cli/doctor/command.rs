@@ -9,26 +9,26 @@ use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_text
 use crate::cli::exit::Exit;
 use crate::cli::host::{NoContact, Which, contact};
 
-/// Check a broker's machine, configuration and cluster, and say how to mend what will hurt.
+/// Diagnose the host, configuration and cluster.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Run it on the broker's machine, as root or as the broker's user, before the first start or beside \
-the running broker. It changes nothing. Without --brokers it asks this machine's broker, and signs in with the \
-password of admin if the configuration names one.\n\n\
+    after_help = "Run this command on the broker's host, as root or as the broker's user, before the first start or while \
+    the broker is running. It suggests a fix for each finding and changes nothing. Without --brokers it queries the local \
+    broker, and authenticates as admin if the configuration specifies an admin password.\n\n\
 Examples:\n  sudo ottla doctor\n  ottla doctor --config broker-1.toml --format json\n  \
 ottla doctor --strict --skip disk-speed,sync-latency\n\n\
-Exit codes: 0 no problem, 1 a problem was found, 2 wrong arguments or configuration, 3 no broker answered."
+Exit codes: 0 no problems, 1 a problem was found, 2 invalid arguments or configuration, 3 no broker responded."
 )]
 pub struct Args {
     #[command(flatten)]
     which: Which,
-    /// Leave these checks out. Only disk-speed and sync-latency write to the disk.
+    /// Skip these checks. Only disk-speed and sync-latency write to the disk.
     #[arg(long, value_name = "CHECK,...", value_delimiter = ',', value_parser = check)]
     skip: Vec<Check>,
-    /// End with 1 for a warning, too.
+    /// Exit with code 1 on warnings as well as problems.
     #[arg(long)]
     strict: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -39,7 +39,7 @@ fn check(text: &str) -> Result<Check, String> {
     let letters = |text: &str| text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_ascii_lowercase();
     let all = Check::value_variants();
     let found = all.iter().copied().find(|check| letters(&check.name()) == letters(text));
-    found.ok_or_else(|| format!("one of {} is wanted", all.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ")))
+    found.ok_or_else(|| format!("expected one of {}", all.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ")))
 }
 
 /// Runs `ottla doctor`.

@@ -1,4 +1,4 @@
-//! Checks the data directory: whether the broker may write there, and whose it is.
+//! Checks the data directory: whether the broker can write to it, and which broker and cluster it belongs to.
 
 use std::fs;
 use std::io;
@@ -17,21 +17,21 @@ use crate::config::Config;
 use crate::log::disk::Disk;
 use crate::log::disk::mmap::{MmapDisk, MmapOptions};
 
-/// The owners of so many files are looked at: a directory may have millions.
+/// The maximum number of files whose permissions are checked. A data directory may contain millions.
 const FILES_MAX: usize = 100_000;
-/// A directory that a broker has used has one of these.
+/// A directory that a broker has used contains at least one of these files.
 const OWN_FILES: [&str; 3] = ["LOCK", "identity.toml", "raft.journal"];
 
 pub(super) struct Directory {
     path: PathBuf,
     exists: bool,
-    /// Whether it has files, and none of a broker: like `/var/lib`, which no cure may give to the broker's user.
+    /// Whether the directory contains files but no broker files, like `/var/lib`. A suggested fix must never change the owner of such a directory.
     is_shared: bool,
     /// The name of the broker's user.
     user: String,
-    /// Whether the broker could write there, or make the directory.
+    /// Whether the broker's user can write to the directory, or create it.
     writing: Seen<io::Result<()>>,
-    /// Files that belong to another user.
+    /// The files that the broker's user cannot write.
     foreign: Seen<Vec<String>>,
     identity: Seen<Result<Option<Identity>, IdentityError>>,
     last_run: Seen<Option<LifeState>>,
@@ -71,13 +71,13 @@ fn writing(path: &Path, user: &User) -> Seen<io::Result<()>> {
     let this = User::this();
     let access = Volume::of(path).and_then(|volume| {
         rustix::fs::accessat(CWD, &volume.directory, Access::WRITE_OK | Access::EXEC_OK, AtFlags::EACCESS)?;
-        // Root may write anywhere, so it goes by the mode.
+        // `accessat` always succeeds for root, so also check the mode bits for the broker's user.
         let is_closed = user.may_write_in(&volume.directory) == Some(false);
         if is_closed { Err(Errno::ACCESS.into()) } else { Ok(()) }
     });
     match access {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied && this.id != user.id && !this.is_root() => {
-            Err(format!("only root and {} can tell: run this with sudo", user.name()))
+            Err(format!("only root and {} can check this: run this command with sudo", user.name()))
         }
         access => Ok(access),
     }
@@ -89,7 +89,7 @@ fn foreign(path: &Path, user: &User) -> Vec<String> {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
         for entry in entries.filter(|entry| entry.file_name() != "lost+found").take(left) {
             left -= 1;
-            // A running broker deletes files meanwhile.
+            // A running broker may delete files during the scan.
             let Ok(about) = entry.metadata() else { continue };
             let writers = if about.uid() == user.id { 0o200 } else { 0o002 | group_bit(&about, user) };
             if about.mode() & writers == 0 {
@@ -102,7 +102,7 @@ fn foreign(path: &Path, user: &User) -> Vec<String> {
     found
 }
 
-/// The group's right to write, if the user may be in the file's group.
+/// Returns the group write bit if the user might be a member of the file's group, or 0 otherwise.
 fn group_bit(file: &fs::Metadata, user: &User) -> u32 {
     if user.groups.as_ref().is_none_or(|groups| groups.contains(&file.gid())) { 0o020 } else { 0 }
 }
@@ -119,7 +119,7 @@ fn stored(path: &Path) -> Seen<Result<Option<Identity>, IdentityError>> {
 fn last_run(path: &Path) -> Seen<Option<LifeState>> {
     match fs::read_to_string(path.join("life.toml")) {
         Ok(text) => {
-            toml::from_str(&text).map(|run: LastRun| Some(run.state)).map_err(|_| "life.toml is damaged".into())
+            toml::from_str(&text).map(|run: LastRun| Some(run.state)).map_err(|_| "life.toml is corrupt".into())
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(format!("life.toml: {error}")),
@@ -129,19 +129,20 @@ fn last_run(path: &Path) -> Seen<Option<LifeState>> {
 pub(super) fn judge(directory: &Directory, config: Option<&Config>) -> Vec<Finding> {
     let (path, user) = (for_shell(&directory.path.to_string_lossy()), &directory.user);
     let owner = |foreign: &Vec<String>| match foreign[..] {
-        [] => Check::DataOwner.ok(format!("no file in it is closed to {user}")),
+        [] => Check::DataOwner.ok(format!("all files in the data directory are writable by {user}")),
         _ => Check::DataOwner.problem(
-            format!("the broker's user, {user}, cannot write {}, as after a command run with sudo", some_of(foreign)),
+            format!("the broker's user, {user}, cannot write {}; this can happen after running a command with sudo", some_of(foreign)),
             format!("sudo chown -R {user} {path} && sudo chmod -R u+rwX {path}"),
         ),
     };
     let last_run = |state: &Option<LifeState>| match state {
         Some(LifeState::Failed) => Check::LastRun.problem(
             "the broker's last run ended because the device failed a write or a sync",
-            "read `sudo dmesg --level=err,warn` and the disk's SMART data, and replace the disk, before the next start",
+            "before the next start, check `sudo dmesg --level=err,warn` and the disk's SMART data, and replace the disk",
         ),
-        _ => Check::LastRun.ok("no failure of the device is noted"),
+        _ => Check::LastRun.ok("no device failure was recorded"),
     };
+
     let mut found = vec![
         Check::DataWritable.of(&directory.writing, |writing| writable(writing, directory, &path)),
         Check::DataOwner.of(&directory.foreign, owner),
@@ -156,17 +157,17 @@ pub(super) fn judge(directory: &Directory, config: Option<&Config>) -> Vec<Findi
 fn writable(writing: &io::Result<()>, directory: &Directory, path: &str) -> Finding {
     let (exists, user) = (directory.exists, &directory.user);
     let Err(error) = writing else {
-        return Check::DataWritable.ok(format!("{user} can {} {path}", if exists { "write to" } else { "make" }));
+        return Check::DataWritable.ok(format!("{user} can {} {path}", if exists { "write to" } else { "create" }));
     };
     let mend = match error.kind() {
         io::ErrorKind::ReadOnlyFilesystem => {
             format!(
-                "read `sudo dmesg` for the cause, then: sudo mount -o remount,rw \"$(findmnt -no TARGET -T {path})\""
+                "check `sudo dmesg` for the cause, then run: sudo mount -o remount,rw \"$(findmnt -no TARGET -T {path})\""
             )
         }
         io::ErrorKind::PermissionDenied if directory.is_shared => {
             format!(
-                "it has other files: sudo install -d -o {user} -m 750 {path}/ottla, and name that as broker.data_dir"
+                "the directory contains other files: run sudo install -d -o {user} -m 750 {path}/ottla, and set broker.data_dir to that path"
             )
         }
         io::ErrorKind::PermissionDenied => format!("sudo install -d -o {user} -m 750 {path}"),
@@ -178,10 +179,10 @@ fn writable(writing: &io::Result<()>, directory: &Directory, path: &str) -> Find
 fn belongs(identity: &Result<Option<Identity>, IdentityError>, config: &Config, path: &str, user: &str) -> Finding {
     let identity = match identity {
         Ok(Some(identity)) => identity,
-        Ok(None) => return Check::DataIdentity.ok("no broker has used it yet"),
+        Ok(None) => return Check::DataIdentity.ok("no broker has used the data directory yet"),
         Err(error @ IdentityError::Lost { .. }) => {
-            let mend = "put back a copy of identity.toml; or, if other brokers have all its partitions, start it on an \
-                        empty directory";
+            let mend = "restore identity.toml from a backup; or, if other brokers have replicas of all its partitions, \
+            start this broker with an empty directory";
             return Check::DataIdentity.problem(error.to_string(), mend);
         }
         Err(error) => {
@@ -189,16 +190,17 @@ fn belongs(identity: &Result<Option<Identity>, IdentityError>, config: &Config, 
                 .problem(error.to_string(), format!("sudo -u {user} ottla repair --data-dir {path}"));
         }
     };
+
     let Identity { format_version: format, broker_id: id, cluster_name: name, .. } = identity;
-    let seen = format!("it belongs to broker {id} of the cluster {name:?}");
+    let seen = format!("the data directory belongs to broker {id} of the cluster {name:?}");
     let (configured, named) = (config.broker.id.0, &config.cluster.name);
     if *format > FORMAT_VERSION {
-        let seen = format!("it has format {format}, and this version knows formats up to {FORMAT_VERSION}");
-        Check::DataIdentity.problem(seen, "install the version of Ottla that has used it last")
+        let seen = format!("the data directory has format {format}, but this version supports formats up to {FORMAT_VERSION}");
+        Check::DataIdentity.problem(seen, "install the version of Ottla that last used the directory")
     } else if (configured, named) != (*id, name) {
         Check::DataIdentity.problem(
-            format!("{seen}, and the configuration is that of broker {configured} of {named:?}"),
-            format!("in [broker]: id = {id}, and in [cluster]: name = {name:?}; or name another broker.data_dir"),
+            format!("{seen}, but the configuration is for broker {configured} of {named:?}"),
+            format!("in [broker]: id = {id}, and in [cluster]: name = {name:?}; or set a different broker.data_dir"),
         )
     } else {
         Check::DataIdentity.ok(seen)

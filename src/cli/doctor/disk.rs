@@ -1,4 +1,4 @@
-//! Checks the disk under the data directory: its file system, its room and its speed.
+//! Checks the disk that holds the data directory: its file system, free space and speed.
 
 use std::io;
 use std::path::Path;
@@ -12,17 +12,17 @@ use crate::config::Config;
 use crate::log::disk::Space;
 use crate::log::room_for_batches;
 
-/// Small enough for a broker at work on the same disk.
+/// The limits of the write probe, small enough not to disturb a broker that is using the same disk.
 const WRITES: Bounds = Bounds { bytes: 32 << 20, time: Duration::from_secs(1) };
 const SYNCS: Bounds = Bounds { bytes: 1 << 20, time: Duration::from_secs(1) };
-/// About the rate at which a new replica is filled.
+/// Roughly the rate at which a new replica catches up.
 const MEGABYTES_PER_SECOND_MIN: f64 = 50.0;
-/// Each write with `acks=all` waits for a sync.
+/// The median sync latency above which a warning is reported. Every `acks=all` write waits for a sync.
 const SYNC_P50_MS_MAX: f64 = 10.0;
 const SYNC_P99_MS_MAX: f64 = 100.0;
 /// File systems whose syncs and locks depend on another machine or program.
 const REMOTE: [&str; 9] = ["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "vboxsf", "fuseblk"];
-/// Options with which a sync returns before the data is safe.
+/// Mount options that let a sync return before the data is durable.
 const NO_SYNC: [&str; 4] = ["nobarrier", "barrier=0", "volatile", "fsync=volatile"];
 const MOVE: &str = "in [broker]: data_dir = a directory on a local disk, with ext4 or XFS";
 
@@ -45,12 +45,12 @@ pub(super) fn gather(data_dir: &Path, skip: &[Check]) -> Disk {
 fn measure<T>(volume: &Volume, bounds: Bounds, probe: fn(&Path, Bounds) -> io::Result<T>) -> Seen<io::Result<T>> {
     use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     if volume.is_memory() {
-        return Err("the directory lies in memory".to_owned());
+        return Err("the directory is on an in-memory file system".to_owned());
     }
     match probe(&volume.directory, bounds.within(volume)?) {
-        // Other checks name these.
+        // Other checks report these errors.
         Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | StorageFull | QuotaExceeded) => {
-            Err(format!("no file can be written in {}: {error}", volume.directory.display()))
+            Err(format!("cannot write a file in {}: {error}", volume.directory.display()))
         }
         measured => Ok(measured),
     }
@@ -58,9 +58,9 @@ fn measure<T>(volume: &Volume, bounds: Bounds, probe: fn(&Path, Bounds) -> io::R
 
 pub(super) fn judge(disk: &Disk, config: Option<&Config>) -> Vec<Finding> {
     let path = disk.volume.as_ref().map(|volume| for_shell(&volume.directory.to_string_lossy())).unwrap_or_default();
-    let faster = format!("measure it at rest with `ottla bench disk {path}`; if it stays so, take a faster disk");
+    let faster = format!("measure the idle disk with `ottla bench disk {path}`; if it is still slow, use a faster disk");
     let failed = |check: Check, error: &io::Error| {
-        check.problem(format!("a write or its sync failed: {error}"), "read `sudo dmesg`, and replace the disk")
+        check.problem(format!("a write or sync failed: {error}"), "check `sudo dmesg`, and replace the disk")
     };
     let segment_bytes = config.map_or(0, |config| u64::from(config.topics.segment_bytes.unsigned_abs()));
     vec![
@@ -78,17 +78,17 @@ fn file_system(volume: &Volume) -> Finding {
     let Some(mount) = &volume.mount else { return Check::FileSystem.skipped("/proc does not show the mount") };
     let (kind, seen) = (mount.kind.as_str(), format!("{} is {}", mount.point, mount.kind));
     if volume.is_memory() {
-        Check::FileSystem.problem(format!("{seen}, which lies in memory: a reboot takes every record"), MOVE)
+        Check::FileSystem.problem(format!("{seen}, an in-memory file system: all records are lost on reboot"), MOVE)
     } else if let Some(option) = mount.options.iter().find(|option| NO_SYNC.contains(&option.as_str())) {
         Check::FileSystem.problem(
-            format!("{seen} with the option {option}: a power cut may take what was synced"),
-            format!("take {option} out of /etc/fstab, and mount {} again", mount.point),
+            format!("{seen} with the option {option}: synced data may be lost on power failure"),
+            format!("remove {option} from /etc/fstab, and remount {}", mount.point),
         )
     } else if REMOTE.contains(&kind) || kind.split('.').next() == Some("fuse") {
         Check::FileSystem.warning(format!("{seen}: syncs, locks and mapped files depend on its server"), MOVE)
     } else if kind == "overlay" {
         Check::FileSystem.warning(
-            format!("{seen}: in a container, the records go when the container does"),
+            format!("{seen}: in a container, all records are lost when the container is removed"),
             format!("mount a volume at {}", volume.directory.display()),
         )
     } else {
@@ -98,16 +98,16 @@ fn file_system(volume: &Volume) -> Finding {
 
 fn free_room(volume: &Volume, segment_bytes: u64) -> Finding {
     const MAKE_ROOM: &str =
-        "enlarge the disk, or shorten a large topic: ottla topic alter TOPIC --set retention.bytes=BYTES";
+        "enlarge the disk, or reduce the retention of a large topic: ottla topic alter TOPIC --set retention.bytes=BYTES";
     let Volume { total_bytes, free_bytes, total_inodes, free_inodes, .. } = *volume;
     let seen = format!("{} of {} are free", in_units(free_bytes), in_units(total_bytes));
     if total_bytes == 0 {
-        Check::FreeRoom.skipped("the file system does not tell its size")
+        Check::FreeRoom.skipped("the file system does not report its size")
     } else if room_for_batches(Space { total_bytes, free_bytes }) == 0 {
-        Check::FreeRoom.problem(format!("{seen}: producers are refused"), MAKE_ROOM)
+        Check::FreeRoom.problem(format!("{seen}: produce requests are rejected"), MAKE_ROOM)
     } else if free_inodes < total_inodes / 20 {
-        let seen = format!("{free_inodes} of {total_inodes} inodes are free, and each segment needs some");
-        Check::FreeRoom.warning(seen, "delete files that are not the broker's, or enlarge the file system")
+        let seen = format!("{free_inodes} of {total_inodes} inodes are free, and every new segment needs inodes");
+        Check::FreeRoom.warning(seen, "delete files that do not belong to the broker, or enlarge the file system")
     } else if free_bytes < total_bytes / 10 {
         Check::FreeRoom.warning(format!("{seen}: less than a tenth"), MAKE_ROOM)
     } else if free_bytes < segment_bytes {
@@ -133,7 +133,7 @@ fn syncs(syncs: &Syncs, mend: &str) -> Finding {
     let (p50, p99) = (syncs.ms(50), syncs.ms(99));
     let seen = format!("{} small synced writes took {p50:.2} ms (p50) and {p99:.2} ms (p99)", syncs.count());
     match p50 > SYNC_P50_MS_MAX || p99 > SYNC_P99_MS_MAX {
-        true => Check::SyncLatency.warning(format!("{seen}: producers wait at least as long for each answer"), mend),
+        true => Check::SyncLatency.warning(format!("{seen}: each produce request takes at least this long"), mend),
         false => Check::SyncLatency.ok(seen),
     }
 }

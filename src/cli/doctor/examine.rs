@@ -9,7 +9,7 @@ use super::{clock, cluster, directory, disk, limits, network, peers, secrets, se
 use crate::cli::client::Client;
 use crate::cli::host::{LocalBroker, NoContact};
 
-/// Returns at least one finding of each check, in the order of the checks.
+/// Runs all checks and returns at least one finding for each, in check order.
 pub(in crate::cli) async fn examine(
     broker: &LocalBroker,
     client: &mut Result<Client, NoContact>,
@@ -36,12 +36,13 @@ pub(in crate::cli) async fn examine(
         found.extend(strangers::judge(config, &network, &cluster));
         found.extend(secrets::judge(&secrets::gather(broker, config)));
     }
+
     found.retain(|finding| !skip.contains(&finding.check));
     for check in Check::value_variants() {
         if skip.contains(check) {
-            found.push(check.skipped("it was left out"));
+            found.push(check.skipped("excluded with --skip"));
         } else if found.iter().all(|finding| finding.check != *check) {
-            found.push(check.skipped("it needs a configuration without mistakes"));
+            found.push(check.skipped("requires a valid configuration"));
         }
     }
     found.sort_by_key(|finding| finding.check);

@@ -1,4 +1,4 @@
-//! What a check has found.
+//! The checks of `ottla doctor` and their findings.
 
 use clap::ValueEnum;
 
@@ -43,15 +43,15 @@ pub(in crate::cli) enum Check {
     LogLevel,
 }
 
-/// How much a finding matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
     Ok,
     /// The check could not run.
     Skipped,
-    /// Worth knowing, and perhaps meant.
+    /// Informational; the setting may be intentional.
     Note,
-    /// It will hurt.
+    /// Likely to cause trouble later.
     Warning,
     /// The broker does not start, does not serve, or loses data.
     Problem,
@@ -74,13 +74,13 @@ impl Severity {
 pub(in crate::cli) struct Finding {
     pub(in crate::cli) check: Check,
     pub(super) severity: Severity,
-    /// What was seen, or why nothing was.
+    /// A description of what the check observed, or why it was skipped.
     pub(in crate::cli) seen: String,
-    /// The command, or the line of the configuration, that mends it.
+    /// The command or configuration change that fixes the finding.
     pub(super) mend: Option<String>,
 }
 
-/// What was gathered, or why it could not be.
+/// A collected value, or the reason why it could not be collected.
 pub(super) type Seen<T> = Result<T, String>;
 
 impl Check {
@@ -108,18 +108,18 @@ impl Check {
         self.found(Severity::Problem, seen, mend)
     }
 
-    /// Judges what was gathered. Without it the check is skipped, and never passed.
+    /// Evaluates a collected value with `judge`. If the value could not be collected, the check is reported as skipped, never as passed.
     pub(super) fn of<T>(self, seen: &Seen<T>, judge: impl FnOnce(&T) -> Finding) -> Finding {
         seen.as_ref().map_or_else(|why| self.skipped(why), judge)
     }
 
-    /// Returns what was found, or else that all is well.
+    /// Returns `found`, or a single passing finding with the text `seen` if `found` is empty.
     pub(super) fn or_ok(self, found: Vec<Finding>, seen: impl Into<String>) -> Vec<Finding> {
         if found.is_empty() { vec![self.ok(seen)] } else { found }
     }
 }
 
-/// Returns the first few names, and how many more there are.
+/// Joins the first few names and appends the number of omitted names.
 pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
     const NAMED_MAX: usize = 5;
     let named = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");

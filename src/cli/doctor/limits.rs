@@ -1,4 +1,4 @@
-//! Checks what the system allows the broker: open files, maps and memory.
+//! Checks the broker's resource limits: open files, memory mappings and memory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,26 +11,27 @@ use crate::cli::host::{LocalBroker, Process, in_units};
 use crate::cli::serve::connections_with;
 use crate::config::Config;
 
-/// The limit of open files that `docs/operations.md` advises.
+/// The open file limit that `docs/operations.md` recommends.
 const OPEN_FILES_ADVISED: u64 = 65_536;
 /// The kernel's default of `vm.max_map_count`.
 const MAPS_ADVISED: u64 = 65_530;
-/// The maps of log files that a broker keeps, and some for its own memory.
+/// Enough memory mappings for the log files that a broker keeps mapped, plus some for its own memory.
 const MAPS_NEEDED: u64 = 20_000;
-/// What an empty broker takes, and each partition that is awake: see `docs/performance.md`.
+/// The memory use of an empty broker. See `docs/performance.md`.
 const BROKER_BYTES: u64 = 32 << 20;
+/// The memory use of each replica that is not hibernating.
 const REPLICA_BYTES: u64 = 100 << 10;
 
 pub(super) struct Limits {
     files: Seen<Files>,
     maps: Seen<u64>,
-    /// Bytes, and what sets them.
+    /// The memory limit in bytes, and its source (the machine or the control group).
     memory: Seen<(u64, &'static str)>,
 }
 
 struct Files {
     limit: u64,
-    /// The broker's process; `None` if the limit is this command's.
+    /// The broker's process id, or `None` if `limit` is this command's own limit.
     process: Option<u32>,
     open: Option<u64>,
 }
@@ -48,11 +49,11 @@ pub(super) fn gather(broker: &LocalBroker) -> Limits {
     }
 }
 
-/// Reads the first number behind the words that a line of the file begins with.
+/// Finds a line of `file` that starts with `words`, and parses the number that follows.
 fn number(file: &Path, words: &str) -> Seen<u64> {
     let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
     let found = text.lines().find_map(|line| line.strip_prefix(words)?.split_whitespace().next()?.parse().ok());
-    found.ok_or_else(|| format!("{} does not have the number", file.display()))
+    found.ok_or_else(|| format!("{} does not contain the expected value", file.display()))
 }
 
 fn files_of(process: &Process) -> Seen<Files> {
@@ -60,7 +61,7 @@ fn files_of(process: &Process) -> Seen<Files> {
     Ok(Files { limit: number(&process.file("limits"), "Max open files")?, process: Some(process.id), open })
 }
 
-/// The lowest limit of memory of a process's control group and those above it, in either version of control groups.
+/// Returns the lowest memory limit of a process's cgroup and its ancestors. Supports cgroup v1 and v2.
 fn group_limit(groups: &Path) -> Option<u64> {
     let files = |line: &str| -> Vec<PathBuf> {
         let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
@@ -85,11 +86,11 @@ pub(super) fn judge(limits: &Limits, config: Option<&Config>, cluster: Option<&C
 
 fn open_files(files: &Files, configured: u32) -> Finding {
     let Files { limit, process, open } = *files;
-    let whose = process.map_or("a broker started from here".to_owned(), |id| format!("process {id}"));
+    let whose = process.map_or("a broker started from this shell".to_owned(), |id| format!("process {id}"));
     let mend = |above: u64| {
         let mut enough = (0..20).map(|doubled| OPEN_FILES_ADVISED << doubled);
         let enough = enough.find(|it| *it > above && connections_with(*it) >= configured).unwrap_or(u64::MAX);
-        format!("LimitNOFILE={enough} under [Service] in `sudo systemctl edit ottla`, or `ulimit -n {enough}`; restart")
+        format!("set LimitNOFILE={enough} under [Service] with `sudo systemctl edit ottla`, or run `ulimit -n {enough}`; then restart the broker")
     };
     let (seen, fitting) = (format!("{whose} may open {limit} files"), connections_with(limit));
     match open {
@@ -97,7 +98,7 @@ fn open_files(files: &Files, configured: u32) -> Finding {
             Check::OpenFiles.problem(format!("{seen}, and has {open} open"), mend(limit))
         }
         _ if fitting < configured => Check::OpenFiles.warning(
-            format!("{seen}: enough for {fitting} connections, and limits.connections is {configured}"),
+            format!("{seen}: enough for {fitting} connections, but limits.connections is {configured}"),
             mend(0),
         ),
         _ => Check::OpenFiles.ok(format!("{seen}: enough for {configured} connections")),
@@ -112,8 +113,8 @@ fn maps(limit: u64) -> Finding {
     };
     Check::MapCount.found(
         severity,
-        format!("vm.max_map_count is {limit}: a broker keeps up to 16000 maps of log files, and more for its answers"),
-        format!("sudo sysctl -w vm.max_map_count={MAPS_ADVISED}, and the same in a file of /etc/sysctl.d"),
+        format!("vm.max_map_count is {limit}: a broker keeps up to 16000 log file mappings, and needs more for responses"),
+        format!("sudo sysctl -w vm.max_map_count={MAPS_ADVISED}, and persist the setting in /etc/sysctl.d"),
     )
 }
 
@@ -121,16 +122,16 @@ fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Findin
     let (in_flight, cleaner) = (config.limits.in_flight_bytes, config.compaction.memory_bytes);
     let own = BROKER_BYTES + replicas * REPLICA_BYTES;
     let needed = own + in_flight + cleaner;
-    let seen = format!("{whose} has {}, and the broker may take {}", in_units(limit), in_units(needed));
+    let seen = format!("{whose} has {}, and the broker may use {}", in_units(limit), in_units(needed));
     let (severity, harm) = match needed {
-        _ if needed > limit => (Severity::Problem, "the kernel will kill it under load"),
+        _ if needed > limit => (Severity::Problem, "the kernel will kill the broker under load"),
         _ if needed > limit / 2 => (Severity::Warning, "less than half is left for the page cache"),
         _ => return Check::Memory.ok(seen),
     };
     let [in_flight, cleaner, own, twice] = [in_flight, cleaner, own, 2 * needed].map(in_units);
     Check::Memory.found(
         severity,
-        format!("{seen} ({in_flight} for requests, {cleaner} for the cleaner, {own} of its own): {harm}"),
-        format!("give it {twice}, or lower limits.in_flight_bytes and compaction.memory_bytes"),
+        format!("{seen} ({in_flight} for requests, {cleaner} for the log cleaner, {own} base usage): {harm}"),
+        format!("provide {twice} of memory, or lower limits.in_flight_bytes and compaction.memory_bytes"),
     )
 }

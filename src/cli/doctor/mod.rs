@@ -1,6 +1,6 @@
-//! `ottla doctor`: looks at a broker's machine, its configuration and its cluster, and says what will hurt.
+//! `ottla doctor`: checks a broker's host, configuration and cluster for problems.
 //!
-//! Each subject has a file, in which `gather` asks the system and `judge` is a pure function of the answers.
+//! Each area has its own module, in which `gather` queries the system and `evaluate` is a pure function that turns the results into findings.
 
 mod clock;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Checks the addresses of the configuration: those to listen on, those that others are told, and the seeds.
+//! Checks the configured listen addresses, advertised addresses and seeds.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::cli::host::{LocalBroker, listening_on};
 use crate::config::{Config, HostPort};
 use crate::net::{Network as _, TokioNetwork};
 
-/// A name, or a port, gets no longer than this to answer.
+/// The maximum time to wait for a DNS lookup or a connection.
 const PATIENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(super) struct Network {
@@ -23,7 +23,7 @@ pub(super) struct Network {
     seeds: Vec<Place>,
 }
 
-/// An address to listen on.
+/// A listen address and whether it is available.
 struct Port {
     place: Place,
     state: State,
@@ -31,19 +31,19 @@ struct Port {
 
 enum State {
     Free,
-    /// The broker listens there.
+    /// The broker is listening on the address.
     Own,
-    /// Another process does, with its id and name if they can be seen.
+    /// Another process is listening on the address. Holds its pid and name, if they are visible.
     Taken(Option<(u32, String)>),
     Unusable(io::Error),
 }
 
-/// An address, with the key that names it.
+/// A configured address, with its config key and the results of resolving and connecting to it.
 struct Place {
     key: &'static str,
     address: HostPort,
     resolved: io::Result<Vec<SocketAddr>>,
-    /// `None` if it was not called.
+    /// The result of connecting, or `None` if no connection was attempted.
     answer: Option<io::Result<()>>,
 }
 
@@ -58,7 +58,7 @@ impl Place {
 }
 
 impl Network {
-    /// Whether other machines can reach an address that the broker listens on.
+    /// Returns whether the listen address is reachable from other hosts, that is, not a loopback address.
     pub(super) fn is_public(&self, listen: &HostPort) -> bool {
         self.ports.iter().any(|port| port.place.address == *listen && port.place.is_public())
     }
@@ -78,6 +78,7 @@ pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Dura
         told.push(("cluster.advertise", own.clone()));
     }
     listen.extend(config.admin.listen.clone().map(|address| ("admin.listen", address)));
+
     let is_running = process.is_some();
     let seed = |seed: &HostPort| place("cluster.seeds", seed.clone(), is_running || *seed != own, patience);
     let (ports, advertised, seeds) = tokio::join!(
@@ -104,7 +105,7 @@ async fn place(key: &'static str, address: HostPort, is_called: bool, patience: 
 }
 
 async fn port(key: &'static str, address: HostPort, broker: Option<u32>, patience: Duration) -> Port {
-    // A socket that is bound and does not listen is not in the way of a broker that starts meanwhile.
+    // Bind without listening, so that the check does not block a broker that is starting at the same time.
     let state = match within(patience, TokioNetwork.bind(&address.to_string())).await.map(drop) {
         Ok(()) => State::Free,
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => match listening_on(address.port, broker) {
@@ -112,7 +113,7 @@ async fn port(key: &'static str, address: HostPort, broker: Option<u32>, patienc
             None if broker.is_some() => State::Own,
             holder => State::Taken(holder),
         },
-        // The service may have a right to low ports that this command lacks.
+        // The service may be permitted to bind privileged ports even though this command is not.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied && broker.is_some() => State::Own,
         Err(error) => State::Unusable(error),
     };
@@ -125,17 +126,18 @@ pub(super) fn judge(network: &Network, config: &Config) -> Vec<Finding> {
     };
     let (ports, told) = (list(&mut network.ports.iter().map(|it| &it.place)), list(&mut network.advertised.iter()));
     let [ports, told] = match network.is_running {
-        true => [format!("the broker listens on {ports}"), format!("these answer: {told}")],
-        false => [format!("these are free: {ports}"), format!("these resolve: {told}")],
+        true => [format!("the broker listens on {ports}"), format!("reachable: {told}")],
+        false => [format!("available: {ports}"), format!("resolvable: {told}")],
     };
     let seeds = match config.cluster.seeds[..] {
-        [] => "there are none: the broker stands alone",
-        _ => "the other seeds answer",
+        [] => "no seeds are configured: the broker runs standalone",
+        _ => "the other seeds are reachable",
     };
+
     [
         Check::Ports.or_ok(network.ports.iter().filter_map(|it| listens(it, network.is_running)).collect(), ports),
         Check::Advertised.or_ok(network.advertised.iter().filter_map(advertised).collect(), told),
-        Check::Loopback.or_ok(loopback(network), "no other machine is told a loopback address"),
+        Check::Loopback.or_ok(loopback(network), "no loopback address is advertised to other hosts"),
         Check::Seeds.or_ok(network.seeds.iter().filter_map(seed).collect(), seeds),
     ]
     .concat()
@@ -145,31 +147,31 @@ fn listens(port: &Port, is_running: bool) -> Option<Finding> {
     let Place { key, address, .. } = &port.place;
     Some(match &port.state {
         State::Free if is_running && address.port != 0 => Check::Ports.warning(
-            format!("the broker runs and does not listen on {address} ({key}): it is not ready, or has an older file"),
-            "its log says what it waits for: journalctl -u ottla; after a change, sudo systemctl restart ottla",
+            format!("the broker is running but not listening on {address} ({key}): it is not ready, or was started with an older configuration"),
+            "check the broker's log with journalctl -u ottla; after a configuration change, run sudo systemctl restart ottla",
         ),
         State::Free | State::Own => return None,
         State::Taken(Some((id, name))) => Check::Ports.problem(
-            format!("{address} ({key}) is taken by {name}, process {id}"),
-            format!("give {key} another port, or stop that program"),
+            format!("{address} ({key}) is in use by {name}, process {id}"),
+            format!("set {key} to another port, or stop that program"),
         ),
         State::Taken(None) => Check::Ports.problem(
-            format!("{address} ({key}) is taken by another program"),
+            format!("{address} ({key}) is in use by another program"),
             format!(
-                "give {key} another port, or stop the program that `sudo ss -tanp sport = :{}` names",
+                "set {key} to another port, or stop the program that `sudo ss -tanp sport = :{}` shows",
                 address.port
             ),
         ),
         State::Unusable(error) => Check::Ports.problem(
-            format!("nothing can listen on {address} ({key}): {error}"),
-            format!("give {key} an address that `ip address` shows, and a port above 1023"),
+            format!("cannot listen on {address} ({key}): {error}"),
+            format!("set {key} to an address that `ip address` shows, with a port above 1023"),
         ),
     })
 }
 
 fn unresolved(check: Check, place: &Place) -> Option<Finding> {
     let Place { key, address, resolved, .. } = place;
-    let seen = format!("{address} ({key}) does not resolve here: {}", resolved.as_ref().err()?);
+    let seen = format!("{address} ({key}) does not resolve on this host: {}", resolved.as_ref().err()?);
     Some(check.problem(seen, format!("correct {key}, or add {} to DNS or /etc/hosts", address.host)))
 }
 
@@ -177,15 +179,15 @@ fn advertised(place: &Place) -> Option<Finding> {
     let Place { key, address, answer, .. } = place;
     let Some(Err(error)) = answer else { return unresolved(Check::Advertised, place) };
     Some(Check::Advertised.warning(
-        format!("others are told {address} ({key}), which does not answer from here: {error}"),
-        format!("set {key} to an address that leads to this broker, or open port {} in the firewall", address.port),
+        format!("the advertised address {address} ({key}) is unreachable from this host: {error}"),
+        format!("set {key} to an address of this broker, or open port {} in the firewall", address.port),
     ))
 }
 
 fn seed(place: &Place) -> Option<Finding> {
     let Some(Err(error)) = &place.answer else { return unresolved(Check::Seeds, place) };
     Some(Check::Seeds.warning(
-        format!("the seed {} does not answer: {error}. A new cluster waits for all seeds", place.address),
+        format!("the seed {} is unreachable: {error}. A new cluster waits for all seeds", place.address),
         format!("start that broker, open port {} in its firewall, or correct cluster.seeds", place.address.port),
     ))
 }
@@ -193,13 +195,13 @@ fn seed(place: &Place) -> Option<Finding> {
 fn loopback(network: &Network) -> Vec<Finding> {
     let Some(other) = network.seeds.iter().find(|seed| seed.is_public()) else { return Vec::new() };
     let finding = |Place { key, address, .. }: &Place| {
-        let seen = format!("the seed {} is not on loopback, and {key} is {address}", other.address);
+        let seen = format!("the seed {} is not a loopback address, but {key} is {address}", other.address);
         let mend = format!("listen on 0.0.0.0, and set {key} to \"THIS-MACHINE:{}\"", address.port);
         match *key {
             "cluster.advertise" => {
-                Check::Loopback.problem(format!("{seen}: other brokers would call themselves"), mend)
+                Check::Loopback.problem(format!("{seen}: other brokers would connect to their own host"), mend)
             }
-            _ => Check::Loopback.warning(format!("{seen}: clients on other machines would call themselves"), mend),
+            _ => Check::Loopback.warning(format!("{seen}: remote clients would connect to their own host"), mend),
         }
     };
     network.advertised.iter().filter(|place| place.is_loopback()).map(finding).collect()

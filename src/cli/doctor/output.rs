@@ -1,4 +1,4 @@
-//! Findings for people, and for programs.
+//! Formats findings as text or JSON.
 
 use std::fmt::Write as _;
 
@@ -12,12 +12,13 @@ fn count(findings: &[Finding], severity: Severity) -> usize {
     findings.iter().filter(|finding| finding.severity == severity).count()
 }
 
-/// The worst comes last, where a terminal leaves it in sight.
+/// Formats the findings as text. The most severe findings come last, so that they stay visible in a terminal.
 pub(in crate::cli) fn text(broker: &LocalBroker, findings: &[Finding]) -> String {
-    let file = broker.file.as_ref().map_or("no file: the defaults".to_owned(), |file| file.display().to_string());
+    let file = broker.file.as_ref().map_or("no file (using defaults)".to_owned(), |file| file.display().to_string());
     let data_dir = broker.data_dir.as_ref().map_or("unknown".to_owned(), |dir| dir.display().to_string());
-    let process = broker.process.as_ref().map_or("none is seen to run".to_owned(), |it| format!("process {}", it.id));
+    let process = broker.process.as_ref().map_or("no running broker found".to_owned(), |it| format!("process {}", it.id));
     let mut text = format!("Configuration   {file}\nData directory  {data_dir}\nBroker          {process}\n\n");
+
     let mut sorted: Vec<&Finding> = findings.iter().collect();
     sorted.sort_by_key(|finding| finding.severity);
     for Finding { check, severity, seen, mend } in sorted {
@@ -27,8 +28,9 @@ pub(in crate::cli) fn text(broker: &LocalBroker, findings: &[Finding]) -> String
         };
         // Writing to a string does not fail.
         let _ = writeln!(text, "{gap}{name:<9}{:<19}{}", check.name(), shown(seen));
-        let _ = mend.iter().try_for_each(|mend| writeln!(text, "{:<9}{:<19}{}", "", "to mend:", shown(mend)));
+        let _ = mend.iter().try_for_each(|mend| writeln!(text, "{:<9}{:<19}{}", "", "to fix:", shown(mend)));
     }
+
     let counted = |severity: Severity| match count(findings, severity) {
         1 => format!("1 {}", severity.name()),
         number => format!("{number} {}s", severity.name()),

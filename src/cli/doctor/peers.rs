@@ -1,4 +1,4 @@
-//! Judges the cluster: its health, its brokers' clocks and versions, and what it can lose.
+//! Checks the cluster: its health, the brokers' clocks and versions, and its fault tolerance.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use crate::cli::host::NoContact;
 use crate::config::Config;
 
 const SKEW_MS_WARNING: u64 = 1_000;
-/// Twice what tokens are allowed by default.
+/// Twice the clock skew that token validation tolerates by default.
 const SKEW_MS_PROBLEM: u64 = 60_000;
 
-/// `own_id` is the cluster's id in the data directory.
+/// Checks that a broker responds and belongs to the right cluster. `own_id` is the cluster id stored in the data directory.
 pub(super) fn answers(no_contact: Option<&NoContact>, cluster: &Seen<Cluster>, own_id: Option<&str>) -> Finding {
     const MEND: &str =
-        "the broker's log says why: journalctl -u ottla; or name another way in with --brokers and a login";
+        "check the broker's log with journalctl -u ottla; or specify another broker with --brokers and credentials";
     let cluster = match (no_contact, cluster) {
         (Some(NoContact::NotTried(why)), _) => return Check::BrokerAnswers.skipped(*why),
         (Some(NoContact::Failed(failure)), _) => return Check::BrokerAnswers.problem(failure.to_string(), MEND),
@@ -23,10 +23,10 @@ pub(super) fn answers(no_contact: Option<&NoContact>, cluster: &Seen<Cluster>, o
     };
     match (cluster.id.as_deref(), own_id) {
         (Some(id), Some(own)) if id != own => Check::BrokerAnswers.problem(
-            format!("the broker that answers is of the cluster {id}, and the data directory of {own}"),
-            "name a broker of this cluster with --brokers, and look at OTTLA_BROKERS and OTTLA_PROFILE",
+            format!("the responding broker belongs to the cluster {id}, but the data directory belongs to {own}"),
+            "specify a broker of this cluster with --brokers, and check OTTLA_BROKERS and OTTLA_PROFILE",
         ),
-        (id, _) => Check::BrokerAnswers.ok(format!("a broker of the cluster {} answers", id.unwrap_or("-"))),
+        (id, _) => Check::BrokerAnswers.ok(format!("a broker of the cluster {} is responding", id.unwrap_or("-"))),
     }
 }
 
@@ -39,18 +39,20 @@ pub(super) fn judge(cluster: &Seen<Cluster>, config: Option<&Config>) -> Vec<Fin
         Ok(cluster) => found.extend([skew(&cluster.peers), versions(&cluster.peers)].concat()),
         Err(why) => found.extend([Check::ClockSkew.skipped(why), Check::Versions.skipped(why)]),
     }
-    // One seed says nothing of the cluster's size: it is how a broker joins.
+
+    // A single seed does not indicate the cluster size, because a broker that joins an existing cluster needs only one.
     let by_seeds = config.map(|config| config.cluster.seeds.len()).filter(|seeds| *seeds != 1).map(|it| it.max(1));
     let brokers = cluster.as_ref().map(|cluster| cluster.brokers).or_else(|why| by_seeds.ok_or_else(|| why.clone()));
     found.push(Check::BrokerCount.of(&brokers, |brokers| broker_count(*brokers)));
     let mut of_replicas: Vec<Finding> = config.and_then(|it| factor(it, brokers.ok())).into_iter().collect();
     of_replicas.extend(cluster.as_ref().map_or_else(|why| vec![Check::Replicas.skipped(why)], replicas));
     found.extend(Check::Replicas.or_ok(of_replicas, "no topic has two replicas, or one where it could have three"));
-    // A user without rights is shown no topics, so nothing would seem wrong with them.
+
+    // A user without permissions sees no topics, so the topic checks would pass incorrectly.
     if let Ok(Cluster { enforces_acls: Err(why), .. }) = cluster {
         let of_topics = found.iter_mut().filter(|it| matches!(it.check, Check::Health | Check::Replicas));
         for finding in of_topics.filter(|it| it.severity == Severity::Ok) {
-            *finding = finding.check.skipped(format!("this user may not see the whole cluster: {why}"));
+            *finding = finding.check.skipped(format!("this user is not authorized to see the whole cluster: {why}"));
         }
     }
     found
@@ -58,21 +60,21 @@ pub(super) fn judge(cluster: &Seen<Cluster>, config: Option<&Config>) -> Vec<Fin
 
 fn health(problems: &[String]) -> Finding {
     match problems {
-        [] => Check::Health.ok("every broker is there, and every partition has its leader and its replicas"),
+        [] => Check::Health.ok("all brokers are online, and no partition is leaderless or under-replicated"),
         _ => Check::Health
-            .problem(problems.join("; "), "`ottla cluster status` names them; start the brokers that are away"),
+            .problem(problems.join("; "), "run `ottla cluster status` for details, and start any offline brokers"),
     }
 }
 
 fn level(levels: Option<(i16, i16)>) -> Finding {
     match levels {
-        None => Check::Level.skipped("the broker that was asked knows no levels"),
+        None => Check::Level.skipped("the queried broker does not support cluster versions"),
         Some((now, newest)) if now < newest => Check::Level.found(
             Severity::Note,
-            format!("the cluster has level {now}, and this version knows level {newest}"),
-            "once all brokers run this version, and you will not go back: ottla cluster upgrade --apply",
+            format!("the cluster version is {now}, but this release supports version {newest}"),
+            "once all brokers run this release and you will not roll back: ottla cluster upgrade --apply",
         ),
-        Some((now, _)) => Check::Level.ok(format!("the cluster has level {now}, the newest")),
+        Some((now, _)) => Check::Level.ok(format!("the cluster version is {now}, the newest supported")),
     }
 }
 
@@ -80,7 +82,7 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
     let finding = |Peer { id, told }: &Peer| {
         let ahead_ms = match told {
             Ok(Some(Told { ahead_ms, .. })) => *ahead_ms,
-            Ok(None) => return Some(Check::ClockSkew.skipped(format!("broker {id} is too old to tell its time"))),
+            Ok(None) => return Some(Check::ClockSkew.skipped(format!("broker {id} runs a release that does not report its time"))),
             Err(why) => return Some(Check::ClockSkew.skipped(format!("broker {id}: {why}"))),
         };
         let severity = match ahead_ms.unsigned_abs() {
@@ -89,14 +91,14 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
             _ => return None,
         };
         let (seconds, side) = (ahead_ms.unsigned_abs() as f64 / 1e3, if ahead_ms > 0 { "ahead of" } else { "behind" });
-        let seen = format!("the clock of broker {id} is {seconds:.1} s {side} this machine's");
+        let seen = format!("the clock of broker {id} is {seconds:.1} s {side} the local clock");
         Some(Check::ClockSkew.found(severity, seen, "on both machines: sudo timedatectl set-ntp true"))
     };
-    Check::ClockSkew.or_ok(peers.iter().filter_map(finding).collect(), "no broker's clock is a second off this one")
+    Check::ClockSkew.or_ok(peers.iter().filter_map(finding).collect(), "all broker clocks are within one second of the local clock")
 }
 
 fn versions(peers: &[Peer]) -> Vec<Finding> {
-    const UNTOLD: &str = "a version too old to tell";
+    const UNTOLD: &str = "an unknown older version";
     let (mut brokers, mut found) = (BTreeMap::<&str, Vec<String>>::new(), Vec::new());
     for Peer { id, told } in peers {
         match told {
@@ -104,6 +106,7 @@ fn versions(peers: &[Peer]) -> Vec<Finding> {
             Err(why) => found.push(Check::Versions.skipped(format!("broker {id}: {why}"))),
         }
     }
+
     let each: Vec<String> =
         brokers.iter().map(|(version, ids)| format!("{version} on broker {}", some_of(ids))).collect();
     match each[..] {
@@ -111,8 +114,8 @@ fn versions(peers: &[Peer]) -> Vec<Finding> {
         [_] if brokers.contains_key(UNTOLD) => found.push(Check::Versions.skipped(each.concat())),
         [_] => found.push(Check::Versions.ok(each.concat())),
         _ => found.push(Check::Versions.warning(
-            format!("the brokers differ: {}", each.join("; ")),
-            "restart the older ones with this version, each after `ottla cluster status --watch --exit-when-healthy`",
+            format!("the brokers run different versions: {}", each.join("; ")),
+            "upgrade the older brokers one at a time, running `ottla cluster status --watch --exit-when-healthy` before each",
         )),
     }
     found
@@ -120,10 +123,10 @@ fn versions(peers: &[Peer]) -> Vec<Finding> {
 
 fn broker_count(brokers: usize) -> Finding {
     match brokers {
-        1 => Check::BrokerCount.ok("one broker, with the only copy of each record"),
+        1 => Check::BrokerCount.ok("one broker, so records are not replicated"),
         2 => Check::BrokerCount.warning(
-            "two brokers: a majority of two is both, so the loss of either stops writes and reads",
-            "start a third broker with the same cluster.seeds and an id of its own",
+            "two brokers: a majority requires both, so losing either stops writes and reads",
+            "start a third broker with the same cluster.seeds and a unique id",
         ),
         _ => Check::BrokerCount.ok(format!("{brokers} brokers")),
     }
@@ -132,15 +135,15 @@ fn broker_count(brokers: usize) -> Finding {
 fn factor(config: &Config, brokers: Option<usize>) -> Option<Finding> {
     let factor = usize::try_from(config.topics.replication_factor?).ok()?;
     let harm = match brokers {
-        Some(brokers) if factor > brokers => format!("more than the {brokers} that there are brokers for"),
-        _ if factor == 2 => "new topics stop while either of their brokers is away".to_owned(),
-        Some(3..) if factor == 1 => "new topics are lost with one disk".to_owned(),
+        Some(brokers) if factor > brokers => format!("more than the number of brokers ({brokers})"),
+        _ if factor == 2 => "new topics are unavailable while either of their brokers is offline".to_owned(),
+        Some(3..) if factor == 1 => "a single disk failure loses the data of new topics".to_owned(),
         _ => return None,
     };
     let seen = format!("topics.replication_factor is {factor}: {harm}");
     Some(
         Check::Replicas
-            .warning(seen, "in [topics]: replication_factor = 0, which is three where there are three brokers"),
+            .warning(seen, "in [topics]: replication_factor = 0, which selects three replicas if there are enough brokers"),
     )
 }
 
@@ -148,11 +151,11 @@ fn replicas(cluster: &Cluster) -> Vec<Finding> {
     let finding = |(replicas, harm): (usize, &str)| {
         let topics: Vec<&String> =
             cluster.topics.iter().filter(|(_, it)| **it == replicas).map(|(name, _)| name).collect();
-        let mend = "give them three replicas, on three brokers: kafka-reassign-partitions.sh --execute";
+        let mend = "increase their replication factor to three: kafka-reassign-partitions.sh --execute";
         (!topics.is_empty()).then(|| Check::Replicas.warning(format!("{harm}: {}", some_of(&topics)), mend))
     };
-    let one = (cluster.brokers >= 3).then_some((1, "topics with one replica are lost with one disk"));
-    [(2, "topics with two replicas stop while either broker is away")]
+    let one = (cluster.brokers >= 3).then_some((1, "topics with one replica lose data if a single disk fails"));
+    [(2, "topics with two replicas are unavailable while either broker is offline")]
         .into_iter()
         .chain(one)
         .filter_map(finding)

@@ -1,4 +1,4 @@
-//! Checks the files that close a broker: whether they can be used, how long they last, and which users can read them.
+//! Checks the broker's certificates, keys and secrets: whether they load, when they expire, and which users can read them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,16 @@ use crate::security::{Security, tls};
 const DAY_SECONDS: i64 = 86_400;
 const WARN_WITHIN_DAYS: i64 = 30;
 const RENEW: &str =
-    "run `ottla cluster certs --dir DIR` where the authority is, and copy the files; no restart is needed";
+    "run `ottla cluster certs --dir DIR` on the host that has the CA, and copy the files; no restart is needed";
 const NEW_AUTHORITY: &str =
-    "make a new authority with `ottla cluster certs --dir NEW`, and bring it in as docs/security.md says";
+    "create a new CA with `ottla cluster certs --dir NEW`, and roll it out as described in docs/security.md";
 
 pub(super) struct Secrets {
     /// The name of the broker's user.
     user: String,
-    /// What a start would say of the files.
+    /// The result of loading the files the way the broker does at startup.
     opening: Seen<Result<(), String>>,
-    /// Variables with secrets that are not set for this command.
+    /// An error for each secret whose environment variable is not set for this command.
     unset: Vec<String>,
     files: Vec<SecretFile>,
     certificates: Vec<Certificate>,
@@ -50,6 +50,7 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
     let distinct =
         |file: fn(&CertificateFiles) -> Option<PathBuf>| ports.iter().filter_map(file).collect::<BTreeSet<_>>();
     let (cert, key, ca) = (distinct(|it| it.cert.clone()), distinct(|it| it.key.clone()), distinct(|it| it.ca.clone()));
+
     let (mut paths, mut unset) = (Vec::from_iter(key), Vec::new());
     let secrets = [
         ("security.admin_password", &config.security.admin_password),
@@ -63,12 +64,13 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
             None => {}
         }
     }
+
     let file = |path: PathBuf| SecretFile {
         is_open_to_all: User::STRANGER.may_read(&path),
         is_closed_to_broker: user.may_read(&path) == Some(false),
         path,
     };
-    // A chain ends with its first certificate that does. Of several authorities, the old one may be on its way out.
+    // A chain expires with its earliest certificate. A CA bundle uses the latest expiry, because an old CA may be in the middle of a rotation.
     let own = cert.into_iter().map(|path| certificate(path, RENEW, i64::min));
     let authority = ca.into_iter().filter(|path| path.exists()).map(|path| certificate(path, NEW_AUTHORITY, i64::max));
     Secrets {
@@ -85,7 +87,7 @@ fn certificate(path: PathBuf, mend: &'static str, choose: fn(i64, i64) -> i64) -
     Certificate { seconds_left: end.map(|end| end - now_ms() / 1000), path, mend }
 }
 
-/// Reads the files as a start does. Secrets in variables are left out: they are those of another process.
+/// Loads the security files the way the broker does at startup. Skips secrets in environment variables, which belong to the broker's process.
 fn opening(config: &Config, user: &User) -> Seen<Result<(), String>> {
     let mut config = Config { audit: Audit::default(), ..config.clone() };
     for secret in [&mut config.security.admin_password, &mut config.admin.token, &mut config.admin.otlp_authorization] {
@@ -94,7 +96,7 @@ fn opening(config: &Config, user: &User) -> Seen<Result<(), String>> {
     let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = (Arc::new(TokioNetwork), Arc::new(SystemClock));
     match Security::open(&config, &network, &clock) {
         Err(why) if why.contains("Permission denied") && User::this().id != user.id => {
-            Err(format!("{why}: run this with sudo"))
+            Err(format!("{why}: run this command with sudo"))
         }
         opened => Ok(opened.map(drop)),
     }
@@ -105,14 +107,15 @@ pub(super) fn judge(secrets: &Secrets) -> Vec<Finding> {
     let mut usable: Vec<Finding> = secrets.unset.iter().map(|why| Check::SecurityFiles.skipped(why)).collect();
     match &secrets.opening {
         Ok(Ok(())) => {}
-        Ok(Err(why)) => usable.push(Check::SecurityFiles.problem(why, "put the file right, or correct its key")),
+        Ok(Err(why)) => usable.push(Check::SecurityFiles.problem(why, "fix the file, or correct its path in the configuration")),
         Err(why) => usable.push(Check::SecurityFiles.skipped(why)),
     }
+
     let mut modes = Vec::new();
     for file in &secrets.files {
         let path = word(&file.path);
         if file.is_closed_to_broker {
-            let mend = format!("sudo chown {user} {path}, and let {user} into the directories above it");
+            let mend = format!("sudo chown {user} {path}, and give {user} access to its parent directories");
             usable.push(Check::SecurityFiles.problem(format!("the broker's user, {user}, cannot read {path}"), mend));
         }
         modes.extend(match file.is_open_to_all {
@@ -121,13 +124,14 @@ pub(super) fn judge(secrets: &Secrets) -> Vec<Finding> {
                 format!("sudo chown {user} {path} && sudo chmod 600 {path}"),
             )),
             Some(false) => None,
-            None => Some(Check::SecretModes.skipped(format!("{path} cannot be looked at"))),
+            None => Some(Check::SecretModes.skipped(format!("cannot check the permissions of {path}"))),
         });
     }
+
     [
-        Check::SecurityFiles.or_ok(usable, "the configuration names no certificate, key or secret that cannot be used"),
-        Check::SecretModes.or_ok(modes, "no key or secret can be read by all users"),
-        Check::Certificates.or_ok(secrets.certificates.iter().map(expiry).collect(), "there are none"),
+        Check::SecurityFiles.or_ok(usable, "all configured certificates, keys and secrets are usable"),
+        Check::SecretModes.or_ok(modes, "no key or secret is world-readable"),
+        Check::Certificates.or_ok(secrets.certificates.iter().map(expiry).collect(), "no certificates are configured"),
     ]
     .concat()
 }

@@ -1,4 +1,4 @@
-//! Judges what a stranger on the network can do or read.
+//! Checks what unauthenticated clients on the network can do or read.
 
 use super::cluster::Cluster;
 use super::finding::{Check, Finding, Seen, Severity};
@@ -13,18 +13,18 @@ pub(super) fn judge(config: &Config, network: &Network, cluster: &Seen<Cluster>)
         vec![open_ports(config, network, &public, &enforces), acls(config, &enforces), admin(config, network)];
     found.extend(
         Check::Cleartext
-            .or_ok(cleartext(config, &public), "no listener for other machines takes passwords without TLS"),
+            .or_ok(cleartext(config, &public), "no non-loopback listener accepts passwords without TLS"),
     );
     found
 }
 
-/// An operator who has set `security.open` knows.
+/// Lowers `severity` to a note if the operator has explicitly allowed open access with `security.open`.
 fn unless_meant(config: &Config, severity: Severity) -> Severity {
     if config.security.open { Severity::Note } else { severity }
 }
 
 fn open_ports(config: &Config, network: &Network, public: &[Listener], enforces: &Seen<bool>) -> Finding {
-    // A cluster that is founded with a super user enforces ACLs.
+    // A cluster that is bootstrapped with a super user enforces ACLs.
     let enforces = enforces.clone().unwrap_or(config.security.has_super_user());
     let is_guarded = enforces && !config.security.super_users.iter().any(|user| user == "User:ANONYMOUS");
     let open = public.iter().filter(|listener| !listener.authenticates() && !is_guarded);
@@ -33,26 +33,27 @@ fn open_ports(config: &Config, network: &Network, public: &[Listener], enforces:
     if !cluster.seeds.is_empty() && network.is_public(&cluster.listen) && config.peer_tls() != PeerTls::Required {
         open.push(format!("{} (for brokers)", cluster.listen));
     }
+
     if open.is_empty() {
-        return Check::Strangers.ok("no port lets a stranger on another machine in");
+        return Check::Strangers.ok("no port is open to unauthenticated remote clients");
     }
     Check::Strangers.found(
         unless_meant(config, Severity::Problem),
-        format!("every client that reaches {} may read, change and delete everything", open.join(" or ")),
-        "`ottla cluster certs --dir certs` prints the lines that close a new cluster; \
-         docs/security.md has the steps for one that runs",
+        format!("any client that can reach {} can read, change and delete everything", open.join(" or ")),
+        "`ottla cluster certs --dir certs` prints the settings that secure a new cluster; \
+         docs/security.md explains how to secure a running one",
     )
 }
 
 fn acls(config: &Config, enforces: &Seen<bool>) -> Finding {
     let knows_users = config.kafka.all_listeners().iter().any(Listener::authenticates);
     if !knows_users && !config.security.has_super_user() {
-        return Check::Acls.ok("there are no users to tell apart");
+        return Check::Acls.ok("ACLs do not apply because clients are not authenticated");
     }
     Check::Acls.of(enforces, |enforces| match enforces {
         true => Check::Acls.ok("ACLs are enforced"),
         false => {
-            Check::Acls.warning("ACLs do not count: each client that gets in may do everything", "ottla acl enforce")
+            Check::Acls.warning("ACLs are not enforced: any client that can connect is allowed all operations", "ottla acl enforce")
         }
     })
 }
@@ -61,11 +62,11 @@ fn admin(config: &Config, network: &Network) -> Finding {
     match config.admin.listen.as_ref().filter(|listen| network.is_public(listen)) {
         Some(listen) if config.admin.token.is_none() => Check::AdminPort.found(
             unless_meant(config, Severity::Warning),
-            format!("{listen} shows the names of topics and groups to every machine that reaches it"),
+            format!("{listen} exposes topic and group names to any host that can reach it"),
             "in [admin]: token = \"file:/etc/ottla/admin.token\", or listen = \"127.0.0.1:9644\"",
         ),
-        Some(_) => Check::AdminPort.ok("it asks for a token"),
-        None => Check::AdminPort.ok("no other machine reaches it"),
+        Some(_) => Check::AdminPort.ok("the admin port requires a token"),
+        None => Check::AdminPort.ok("the admin port is not reachable from other hosts"),
     }
 }
 
@@ -75,15 +76,15 @@ fn cleartext(config: &Config, public: &[Listener]) -> Vec<Finding> {
     let takes_plain = config.security.mechanisms.iter().any(is_plain);
     let listener = |it: &Listener| {
         Check::Cleartext.warning(
-            format!("{} takes passwords or tokens without TLS", it.listen),
-            "protocol = \"SASL_SSL\" for it, or in [security]: mechanisms = [\"SCRAM-SHA-256\", \"SCRAM-SHA-512\"]",
+            format!("{} accepts passwords or tokens without TLS", it.listen),
+            "set protocol = \"SASL_SSL\" for this listener, or in [security]: mechanisms = [\"SCRAM-SHA-256\", \"SCRAM-SHA-512\"]",
         )
     };
     let bare = public.iter().filter(|it| takes_plain && it.protocol.has_sasl() && !it.protocol.has_tls());
     let mut found: Vec<Finding> = bare.map(listener).collect();
     if config.oauth.jwks.as_ref().is_some_and(|place| place.starts_with("http://")) {
-        let seen = "oauth.jwks is fetched without TLS: a host on the way can sign in as any user";
-        found.push(Check::Cleartext.warning(seen, "in [oauth]: jwks = a URL that begins with https, or a file"));
+        let seen = "oauth.jwks is fetched without TLS: an attacker on the network path can authenticate as any user";
+        found.push(Check::Cleartext.warning(seen, "in [oauth]: jwks = an https URL, or a file"));
     }
     found
 }

@@ -1,4 +1,4 @@
-//! The broker of this machine: its configuration, and its process if it runs.
+//! Locates the local broker's configuration and, if it is running, its process.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -11,14 +11,13 @@ use crate::cli::config::{LoadError, environment, load, paths};
 use crate::cli::connect::Failure;
 use crate::config::{Config, Flag, Problems, Secret};
 
-/// Where the package puts the configuration, and where `docs/operations.md` does.
+/// The default configuration paths: the one that the package installs, and the one that `docs/operations.md` uses.
 const USUAL_FILES: [&str; 2] = ["/etc/ottla/ottla.toml", "/etc/ottla.toml"];
 
-/// Which broker is meant.
+/// The arguments that select the local broker.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Which {
-    /// The broker's configuration file. Without it and --data-dir: /etc/ottla/ottla.toml or /etc/ottla.toml, if there
-    /// is one.
+    /// The broker's configuration file. Without --config and --data-dir, /etc/ottla/ottla.toml or /etc/ottla.toml is used if it exists.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The broker's data directory (broker.data_dir).
@@ -26,39 +25,41 @@ pub(in crate::cli) struct Which {
     data_dir: Option<PathBuf>,
 }
 
-/// A broker that runs on this machine, or is to.
+/// A broker that is configured on this host, whether or not it is running.
 pub(in crate::cli) struct LocalBroker {
     pub(in crate::cli) file: Option<PathBuf>,
-    /// That of its process if this user may read it, and else this command's.
+    /// The environment of the broker's process if it is readable, or this command's environment otherwise.
     pub(in crate::cli) environment: Vec<(String, String)>,
     pub(in crate::cli) config: Result<Config, Problems>,
-    /// `None` if the configuration is wrong, and no flag names it.
+    /// The data directory, or `None` if the configuration is invalid and `--data-dir` is not given.
     pub(in crate::cli) data_dir: Option<PathBuf>,
     pub(in crate::cli) process: Option<Process>,
 }
 
 impl Which {
-    /// Reads the configuration as `ottla serve` would. If the broker runs, its own flags and environment count.
+    /// Loads the configuration the way `ottla serve` does. If the broker is running, its own flags and environment are applied.
     pub(in crate::cli) fn find(&self) -> Result<LocalBroker, Failure> {
         let usual = || USUAL_FILES.iter().map(PathBuf::from).find(|file| self.data_dir.is_none() && file.exists());
         let (file, environment) = (self.config.clone().or_else(usual), environment());
-        // It is read again, and a pipe would be empty then.
+        // The file is read more than once, and a pipe would be empty on the second read.
         if let Some(file) = file.as_ref().filter(|file| file.exists() && !file.is_file()) {
-            return Err(Failure::Usage(format!("{} is no plain file: name the broker's own", file.display())));
+            return Err(Failure::Usage(format!("{} is not a regular file: specify the broker's configuration file", file.display())));
         }
         let config = match load(file.as_deref(), environment.clone(), data_dir_flag(self.data_dir.as_deref())) {
             Ok(config) => Ok(config),
             Err(LoadError::Wrong(problems)) => Err(problems),
             Err(error) => return Err(Failure::Usage(error.to_string())),
         };
+
         let data_dir = self.data_dir.clone().or_else(|| Some(config.as_ref().ok()?.broker.data_dir.clone()));
-        // A relative path in the file starts at the broker's working directory, which need not be this command's.
+        // A relative path in the file is resolved against the broker's working directory, which may differ from this command's.
         let homes = file.as_deref().filter(|_| self.data_dir.is_none()).map(Process::homes_with).unwrap_or_default();
         let data_dir = data_dir.map(|dir| {
             let here = std::path::absolute(&dir).unwrap_or_else(|_| dir.clone());
             let mut places = [here.clone()].into_iter().chain(homes.iter().map(|home| home.join(&dir)));
             places.find(|place| Process::on(place).is_some()).unwrap_or(here)
         });
+
         let process = data_dir.as_deref().and_then(Process::on);
         let mut broker = LocalBroker { file, environment, config, data_dir, process };
         broker.read_as_started(self.config.is_some());
@@ -85,14 +86,13 @@ impl LocalBroker {
                 Ok(config)
             }
             Err(LoadError::Wrong(problems)) => Err(problems),
-            // The process may see other files, as in a container.
+            // The process may have a different view of the file system, for example in a container.
             Err(LoadError::Read { .. }) => return,
         };
         (self.file, self.environment) = (file, environment);
     }
 
-    /// The user that it runs as. Before its start: the owner of its directory unless that is root, the package's user
-    /// for the package's file, or else this user.
+    /// Returns the OS user that the broker runs as. For a stopped broker, this is the first that applies of: the non-root owner of the data directory, the `ottla` user if the packaged configuration file is used, and the current user.
     pub(in crate::cli) fn user(&self) -> User {
         let owner = || fs::metadata(self.data_dir.as_ref()?).ok().map(|dir| User::of(dir.uid()));
         let running = self.process.as_ref().map(|process| process.user.clone());
@@ -100,14 +100,14 @@ impl LocalBroker {
         running.or_else(|| owner().filter(|owner| !owner.is_root())).or_else(packaged).unwrap_or_else(User::this)
     }
 
-    /// Reads a secret that its configuration names. No error has any of it.
+    /// Reads a secret that the broker's configuration refers to. Errors never contain any part of the secret.
     pub(in crate::cli) fn secret(&self, place: &Secret) -> Result<String, String> {
         match place {
-            // A broker must not get at a file of root's by naming it to a command that root runs.
+            // Prevent privilege escalation: when run as root, do not read a file that the broker's user could not read itself.
             Secret::File(file) if self.user().may_read(file) == Some(false) => {
                 Err(format!("the broker's user may not read {}", file.display()))
             }
-            Secret::File(file) if file.exists() && !file.is_file() => Err(format!("{} is no file", file.display())),
+            Secret::File(file) if file.exists() && !file.is_file() => Err(format!("{} is not a regular file", file.display())),
             Secret::File(file) => read_secret(file),
             Secret::Env(name) => {
                 let found = self.environment.iter().find(|(variable, _)| variable == name);

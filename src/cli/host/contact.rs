@@ -1,4 +1,4 @@
-//! Gets into the cluster from a broker's machine: by the flags, or else with what the broker's configuration has.
+//! Connects to the cluster from a broker's host, using the command-line flags or, failing that, the broker's configuration.
 
 use super::broker::LocalBroker;
 use crate::cli::client::{Client, Credentials, Login};
@@ -7,9 +7,9 @@ use crate::config::{ClientCertificates, Config, Listener, Mechanism};
 use crate::security::ADMIN;
 use crate::security::tls::local_config;
 
-/// Why there is no client.
+/// The reason why no client is connected.
 pub(in crate::cli) enum NoContact {
-    /// No broker was asked, for this reason.
+    /// No connection was attempted, for the given reason.
     NotTried(&'static str),
     Failed(Failure),
 }
@@ -23,10 +23,10 @@ impl std::fmt::Display for NoContact {
     }
 }
 
-/// Connects to the brokers that the flags or the profile name, or else to this machine's, if it runs.
+/// Connects to the brokers given by the flags or the profile. If there are none, connects to the local broker if it is running.
 ///
 /// # Errors
-/// The outer one if the flags or the profile are wrong.
+/// Returns the outer error if the flags or the profile are invalid, and the inner error if no broker could be reached.
 pub(in crate::cli) async fn contact(
     broker: &LocalBroker,
     connect: &Connect,
@@ -44,17 +44,19 @@ pub(in crate::cli) async fn contact(
 
 async fn own(broker: &LocalBroker, given: Credentials, connect: &Connect) -> Result<Client, NoContact> {
     let (Ok(config), Some(_)) = (&broker.config, &broker.process) else {
-        return Err(NoContact::NotTried("no broker is seen to run on this data directory; --brokers names one to ask"));
+        return Err(NoContact::NotTried("no running broker was found for this data directory; specify one with --brokers"));
     };
+
     let login = given.login.or_else(|| admin(broker, config));
     let mut listeners = config.kafka.all_listeners();
     listeners.retain(|listener| listener.advertised(listener.listen.port).port != 0);
     let rank = |it: &&Listener| (it.protocol.has_sasl() != login.is_some(), it.authenticates() && login.is_none());
     let listener = listeners.iter().min_by_key(rank);
-    let listener = listener.ok_or(NoContact::NotTried("the broker has taken a free port; name it with --brokers"))?;
+    let listener = listener.ok_or(NoContact::NotTried("the broker listens on an ephemeral port; specify it with --brokers"))?;
     if listener.protocol.has_sasl() && login.is_none() {
-        return Err(NoContact::NotTried("the broker wants a login: give --user and --password-file, or --profile"));
+        return Err(NoContact::NotTried("the broker requires authentication: pass --user and --password-file, or --profile"));
     }
+
     let tls = match given.tls {
         _ if !listener.protocol.has_tls() => None,
         Some(given) => Some(given),
@@ -74,7 +76,7 @@ async fn own(broker: &LocalBroker, given: Credentials, connect: &Connect) -> Res
     Client::connect(&address, credentials, connect.timeout).await.map_err(|error| NoContact::Failed(error.into()))
 }
 
-/// The login of `admin`, by SCRAM only: that does not give the password away.
+/// Returns the credentials of the `admin` user. Uses only SCRAM, which does not reveal the password to the server.
 fn admin(broker: &LocalBroker, config: &Config) -> Option<Login> {
     let secret = broker.secret(config.security.admin_password.as_ref()?).ok()?;
     let is_scram = |it: &Mechanism| matches!(it, Mechanism::ScramSha256 | Mechanism::ScramSha512);

@@ -1,4 +1,4 @@
-//! The machine that a command runs on, and the broker on it: what `doctor`, `support` and `bench disk` look at.
+//! Inspects the local host and its broker, for `doctor`, `support` and `bench disk`.
 
 mod broker;
 mod contact;

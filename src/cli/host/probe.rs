@@ -1,4 +1,4 @@
-//! Measures a disk as a broker uses it, in files without a name: the kernel removes them however this process ends.
+//! Measures disk performance with a broker's I/O patterns. The files are unnamed, so the kernel removes them however the process exits.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,18 +13,18 @@ use rustix::fs::{Advice, FallocateFlags, Mode, OFlags};
 use super::units::in_units;
 use super::volume::Volume;
 
-/// The size of a small write, and what direct reads are aligned to.
+/// The size of a small write, and the alignment of direct reads.
 const PAGE_BYTES: usize = 4096;
 /// The size of a large write or read.
 const BLOCK_BYTES: usize = 1 << 20;
-/// Large writes are synced after so many, so that a slow disk cannot keep the last sync waiting for long.
+/// The number of large writes between syncs. Syncing periodically keeps the final sync short on a slow disk.
 const BLOCKS_PER_SYNC: u64 = 8;
-/// What a measurement never touches of the free room: four times what a broker keeps for itself.
+/// The free space that a measurement never uses: four times the broker's own reserve.
 const KEPT_FREE_BYTES: u64 = 64 << 20;
-/// With less room there is nothing to measure.
+/// The minimum space needed for a meaningful measurement.
 const ROOM_BYTES_MIN: u64 = 8 << 20;
 
-/// A measurement ends at the first of these.
+/// The size and time limits of a measurement, which ends when it reaches either.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cli) struct Bounds {
     pub(in crate::cli) bytes: u64,
@@ -32,12 +32,12 @@ pub(in crate::cli) struct Bounds {
 }
 
 impl Bounds {
-    /// Lowers the bytes to a quarter of the room that a broker on the volume can spare.
+    /// Caps the size limit at a quarter of the volume's spare space. Fails if that is too little to measure.
     pub(in crate::cli) fn within(self, volume: &Volume) -> Result<Self, String> {
         match volume.free_bytes.saturating_sub(KEPT_FREE_BYTES) / 4 {
             room @ ROOM_BYTES_MIN.. => Ok(Self { bytes: self.bytes.min(room), ..self }),
             _ => Err(format!(
-                "only {} are free, and a measurement needs {} so as not to fill the disk",
+                "only {} are free, but a measurement needs {} to avoid filling the disk",
                 in_units(volume.free_bytes),
                 in_units(KEPT_FREE_BYTES + 4 * ROOM_BYTES_MIN)
             )),
@@ -45,7 +45,7 @@ impl Bounds {
     }
 }
 
-/// So many bytes in so much time.
+/// A throughput measurement: the bytes transferred and the time taken.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cli) struct Speed {
     pub(in crate::cli) bytes: u64,
@@ -53,16 +53,16 @@ pub(in crate::cli) struct Speed {
 }
 
 impl Speed {
-    /// Megabytes are 10^6 bytes.
+    /// Returns the throughput in MB/s, where 1 MB is 10^6 bytes.
     pub(in crate::cli) fn megabytes_per_second(self) -> f64 {
         self.bytes as f64 / 1e6 / self.time.as_secs_f64().max(1e-9)
     }
 }
 
-/// The times of small writes, each with its sync.
+/// The latencies of small writes, each followed by a sync.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Syncs {
-    /// Sorted.
+    /// The latency of each write and its sync, in ascending order.
     each: Vec<Duration>,
     time: Duration,
 }
@@ -76,14 +76,14 @@ impl Syncs {
         self.each.len() as f64 / self.time.as_secs_f64().max(1e-9)
     }
 
-    /// The milliseconds that so many of a hundred took at most.
+    /// Returns the latency at the given percentile, in milliseconds.
     pub(in crate::cli) fn ms(&self, percent: usize) -> f64 {
         let at = (self.each.len() * percent).div_ceil(100).saturating_sub(1);
         self.each.get(at).map_or(0.0, |time| time.as_secs_f64() * 1e3)
     }
 }
 
-/// A file that large writes have filled.
+/// The file produced by a sequential write measurement, and the measured throughput.
 pub(in crate::cli) struct Written {
     file: File,
     pub(in crate::cli) speed: Speed,
@@ -94,7 +94,7 @@ fn nameless(directory: &Path) -> io::Result<File> {
     if let Ok(file) = rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR) {
         return Ok(file.into());
     }
-    // NFS and some others have no such files. A broker passes over names that it does not know.
+    // NFS and some other file systems do not support `O_TMPFILE`. A named file is safe because the broker ignores unknown names.
     let path = directory.join(format!(".ottla-probe-{:016x}", rand::random::<u64>()));
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
     fs::remove_file(&path).map(|()| file)
@@ -106,12 +106,12 @@ fn noise(bytes: usize) -> Vec<u8> {
     noise
 }
 
-/// Makes each page differ from all before it, so that storage which looks for duplicates finds none.
+/// Makes each page unique, so that deduplicating storage cannot skew the measurement.
 fn stamp(pages: &mut [u8], position: u64) {
     pages.chunks_mut(PAGE_BYTES).for_each(|page| page[..8].copy_from_slice(&position.to_le_bytes()));
 }
 
-/// Writes one file from its beginning, and syncs it.
+/// Measures the throughput of writing one file sequentially and syncing it.
 pub(in crate::cli) fn write(directory: &Path, bounds: Bounds) -> io::Result<Written> {
     let (file, mut block) = (nameless(directory)?, noise(BLOCK_BYTES));
     let (blocks, began) = ((bounds.bytes / BLOCK_BYTES as u64).max(1), Instant::now());
@@ -131,9 +131,9 @@ pub(in crate::cli) fn write(directory: &Path, bounds: Bounds) -> io::Result<Writ
 }
 
 impl Written {
-    /// Reads the file from the device, for `time` at most, and gives its room back.
+    /// Measures the throughput of reading the file from the device, for at most `time`, and then frees its space.
     pub(in crate::cli) fn read(self, time: Duration) -> io::Result<Speed> {
-        // Where a file system has no direct reads, the pages that are dropped here come from the device all the same.
+        // Drop the cached pages, so that reads hit the device even if the file system does not support direct I/O.
         rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed)?;
         let _ = rustix::fs::fcntl_setfl(&self.file, OFlags::DIRECT);
         let mut room = vec![0; BLOCK_BYTES + PAGE_BYTES];
@@ -147,7 +147,7 @@ impl Written {
     }
 }
 
-/// Has so many threads append pages to a file each, with a sync after every page.
+/// Measures sync latency with `threads` threads, each appending pages to its own file and syncing after every page.
 pub(in crate::cli) fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io::Result<Syncs> {
     let share = (bounds.bytes / u64::from(threads.max(1))).max(PAGE_BYTES as u64);
     let files = (0..threads).map(|_| reserved(directory, share)).collect::<io::Result<Vec<File>>>()?;
@@ -156,7 +156,7 @@ pub(in crate::cli) fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io
         let start = |file| thread::Builder::new().spawn_scoped(scope, move || append(file, share, began + bounds.time));
         let mut each = Vec::new();
         for thread in files.iter().map(start).collect::<io::Result<Vec<_>>>()? {
-            each.extend(thread.join().map_err(|_| io::Error::other("a thread that measures has failed"))??);
+            each.extend(thread.join().map_err(|_| io::Error::other("a measurement thread panicked"))??);
         }
         io::Result::Ok(each)
     })?;
@@ -165,7 +165,7 @@ pub(in crate::cli) fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io
     Ok(Syncs { each, time })
 }
 
-/// A file with its space reserved, as a log has it.
+/// Creates an unnamed file with preallocated space, like a log segment.
 fn reserved(directory: &Path, bytes: u64) -> io::Result<File> {
     let file = nameless(directory)?;
     match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {

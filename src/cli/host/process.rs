@@ -1,4 +1,4 @@
-//! Finds a broker's process, and the holders of ports, in `/proc`. It takes no lock, so it disturbs no start.
+//! Finds a broker's process and the owners of TCP ports through `/proc`. No lock is taken, so a starting broker is not disturbed.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -9,7 +9,7 @@ use super::user::User;
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
-/// A running `ottla serve`.
+/// A running `ottla serve` process.
 pub(in crate::cli) struct Process {
     pub(in crate::cli) id: u32,
     pub(in crate::cli) user: User,
@@ -26,7 +26,7 @@ impl Process {
         locks.lines().find_map(|line| {
             let [_, "FLOCK", _, _, id, file, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
             let (id, (its_device, inode)) = (id.parse().ok()?, file.rsplit_once(':')?);
-            // On btrfs and overlays a file has another device than its lock.
+            // On btrfs and overlayfs, `stat` and `/proc/locks` report different devices, so also check the process's open files.
             let has_it = || its_device == device || descriptors(id).flat_map(fs::metadata).any(is_lock);
             (inode.parse() == Ok(lock.ino()) && has_it()).then(|| Self::of(id))?
         })
@@ -53,12 +53,12 @@ impl Process {
         arguments.iter().any(|word| word == "serve").then_some(Self { id, user, arguments })
     }
 
-    /// The path of one of its files in `/proc`.
+    /// Returns the path of a file in the process's `/proc` directory.
     pub(in crate::cli) fn file(&self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.id).into()
     }
 
-    /// The value of a flag that it was started with.
+    /// Returns the value of a command-line flag of the process.
     pub(super) fn flag(&self, name: &str) -> Option<String> {
         self.arguments.iter().enumerate().find_map(|(at, word)| match word.strip_prefix(name)? {
             "" => self.arguments.get(at + 1).cloned(),
@@ -66,7 +66,7 @@ impl Process {
         })
     }
 
-    /// Its environment, which only its own user and root may read.
+    /// Returns the process's environment, which only its own user and root can read.
     pub(super) fn environment(&self) -> Option<Vec<(String, String)>> {
         let pair = |word: &String| word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
         Some(words(self.id, "environ")?.iter().filter_map(pair).collect())
@@ -86,7 +86,7 @@ fn descriptors(id: u32) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(format!("/proc/{id}/fd")).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// Returns the id and name of a process that listens on a TCP port, if this user may see one. `likely` is tried first.
+/// Returns the pid and name of a process that listens on a TCP port, if one is visible to the current user. The pid `likely` is checked first.
 pub(in crate::cli) fn listening_on(port: u16, likely: Option<u32>) -> Option<(u32, String)> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
     let socket = |line: &str| {

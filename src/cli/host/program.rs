@@ -1,4 +1,4 @@
-//! Runs another program for what it prints, within bounds of time and memory.
+//! Runs an external program and captures its output, with time and memory limits.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -7,10 +7,10 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How much of a program's stderr is kept for the error.
+/// The maximum number of stderr bytes kept for the error message.
 const COMPLAINT_BYTES_MAX: usize = 400;
 
-/// Returns the last `bytes_max` bytes of a program's output. The error says why there is none, for people.
+/// Runs a program and returns the last `bytes_max` bytes of its stdout. Returns a human-readable error if the program fails, times out or prints nothing.
 pub(in crate::cli) fn output(
     program: &str,
     arguments: &[&str],
@@ -20,26 +20,28 @@ pub(in crate::cli) fn output(
     let mut command = Command::new(program);
     command.args(arguments).env("LC_ALL", "C").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => format!("there is no {program}"),
+        io::ErrorKind::NotFound => format!("{program} was not found"),
         _ => format!("{program}: {error}"),
     })?;
+
     let until = Instant::now() + patience;
     let pipes = [tail(child.stdout.take(), bytes_max), tail(child.stderr.take(), COMPLAINT_BYTES_MAX)];
     let [Ok(printed), Ok(complaint)] = pipes.map(|it| it.recv_timeout(until.saturating_duration_since(Instant::now())))
     else {
-        // It may have ended just now.
+        // Ignore errors: the program may have just exited.
         drop(child.kill().and_then(|()| child.wait()));
-        return Err(format!("{program} did not end within {} s", patience.as_secs_f64()));
+        return Err(format!("{program} did not exit within {} s", patience.as_secs_f64()));
     };
+
     let status = child.wait().map_err(|error| format!("{program}: {error}"))?;
     match String::from_utf8_lossy(&complaint).lines().next() {
         _ if status.success() && !printed.is_empty() => Ok(printed),
         Some(complaint) => Err(format!("{program}: {complaint}")),
-        None => Err(format!("{program} printed nothing of use ({status})")),
+        None => Err(format!("{program} produced no usable output ({status})")),
     }
 }
 
-/// Reads a pipe to its end on a thread of its own, and sends the last bytes.
+/// Reads a pipe to EOF on a separate thread, and sends its last `bytes_max` bytes to the returned channel.
 fn tail(pipe: Option<impl Read + Send + 'static>, bytes_max: usize) -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel();
     let Some(mut pipe) = pipe else { return receiver };
@@ -49,7 +51,7 @@ fn tail(pipe: Option<impl Read + Send + 'static>, bytes_max: usize) -> mpsc::Rec
             kept.extend(&piece[..read]);
             kept.drain(..kept.len().saturating_sub(bytes_max));
         }
-        // The caller may have given up.
+        // The caller may have timed out and dropped the receiver.
         drop(sender.send(Vec::from(kept)));
     });
     receiver

@@ -1,8 +1,8 @@
-//! Sizes for people, and the time of day as brokers tell it.
+//! Human-readable sizes, and the current time in the brokers' format.
 
 use crate::clock::{Clock as _, SystemClock};
 
-/// Returns a number of bytes in the largest unit that it fills.
+/// Formats a byte count in the largest binary unit that gives a value of at least 1.
 pub(in crate::cli) fn in_units(bytes: u64) -> String {
     let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
     match units.into_iter().find(|(shift, _)| bytes >> shift > 0) {
@@ -11,7 +11,7 @@ pub(in crate::cli) fn in_units(bytes: u64) -> String {
     }
 }
 
-/// Milliseconds since the Unix epoch.
+/// Returns the current time in milliseconds since the Unix epoch.
 pub(in crate::cli) fn now_ms() -> i64 {
     SystemClock.now().0
 }

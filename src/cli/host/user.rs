@@ -1,4 +1,4 @@
-//! A user of this machine, and which files the modes let it read and write.
+//! OS users, and checks of their access to files based on mode bits.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -10,11 +10,11 @@ const READ: u32 = 0o4;
 const WRITE: u32 = 0o2;
 const ENTER: u32 = 0o1;
 
-/// A user, by its numbers.
+/// An OS user, identified by uid and group ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct User {
     pub(in crate::cli) id: u32,
-    /// `None` if they are unknown: the user may then be in any group.
+    /// The user's group ids, or `None` if they are unknown, in which case the user is assumed to be in any group.
     pub(in crate::cli) groups: Option<Vec<u32>>,
 }
 
@@ -22,7 +22,7 @@ impl User {
     /// A user that owns nothing and is in no group.
     pub(in crate::cli) const STRANGER: Self = Self { id: u32::MAX, groups: Some(Vec::new()) };
 
-    /// The user with this number. Its groups are known if `/etc/passwd` has it.
+    /// Returns the user with this uid. The groups are known only if `/etc/passwd` lists the user.
     pub(in crate::cli) fn of(id: u32) -> Self {
         let groups = row("/etc/passwd", 2, &id.to_string()).map(|own| {
             let is_member = |group: &Vec<String>| group[3].split(',').any(|member| member == own[0]);
@@ -36,7 +36,7 @@ impl User {
         Some(Self::of(row("/etc/passwd", 0, name)?[2].parse().ok()?))
     }
 
-    /// The user that runs this command.
+    /// Returns the user that is running this command.
     pub(in crate::cli) fn this() -> Self {
         let others = rustix::process::getgroups().ok();
         let groups =
@@ -48,13 +48,13 @@ impl User {
         self.id == 0
     }
 
-    /// Its name, or its number if it has none: `chown` takes both.
+    /// Returns the user name, or the uid if the user has no name. `chown` accepts both.
     pub(in crate::cli) fn name(&self) -> String {
         let id = self.id.to_string();
         row("/etc/passwd", 2, &id).map_or(id, |mut own| own.swap_remove(0))
     }
 
-    /// Whether the modes of a file and the directories above it let the user read it. `None` if they cannot be seen.
+    /// Returns whether the modes of a file and its parent directories let the user read it, or `None` if the modes cannot be read.
     pub(in crate::cli) fn may_read(&self, file: &Path) -> Option<bool> {
         let file = fs::canonicalize(file).ok()?;
         let mut may = self.may(&file, READ)?;
@@ -64,7 +64,7 @@ impl User {
         Some(may)
     }
 
-    /// Whether the mode of a directory lets the user make files in it. `None` if it cannot be seen.
+    /// Returns whether the mode of a directory lets the user create files in it, or `None` if the mode cannot be read.
     pub(in crate::cli) fn may_write_in(&self, directory: &Path) -> Option<bool> {
         self.may(directory, WRITE | ENTER)
     }
@@ -72,7 +72,7 @@ impl User {
     fn may(&self, path: &Path, rights: u32) -> Option<bool> {
         let file = fs::metadata(path).ok()?;
         let [owner, group, others] = [6, 3, 0].map(|shift| (file.mode() >> shift) & rights == rights);
-        // An access control list may let the user in, and shows only as the group's rights.
+        // A POSIX ACL may grant the user access. The mode reflects such an ACL only in its group bits.
         let has_list = || rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
         Some(match &self.groups {
             _ if self.is_root() => true,
@@ -84,7 +84,7 @@ impl User {
     }
 }
 
-/// The lines of `/etc/passwd` or `/etc/group`, each with four fields or more.
+/// Parses `/etc/passwd` or `/etc/group` into rows of fields. Skips lines with fewer than four fields.
 fn rows(file: &str) -> Vec<Vec<String>> {
     let text = fs::read_to_string(file).unwrap_or_default();
     let rows = text.lines().map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-//! The file system that a directory lies on, or would lie on once it is made.
+//! Inspects the file system that holds a directory, or that would hold it once it is created.
 
 use std::fs;
 use std::io;
@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
 
-/// A file system, seen from one of its directories.
+/// The mount and capacity of the file system that holds a directory.
 pub(in crate::cli) struct Volume {
-    /// The directory, or the nearest above it that exists.
+    /// The directory, or its nearest existing ancestor.
     pub(in crate::cli) directory: PathBuf,
-    /// `None` without `/proc`.
+    /// The mount, or `None` if `/proc` is unavailable.
     pub(in crate::cli) mount: Option<Mount>,
     pub(in crate::cli) total_bytes: u64,
     pub(in crate::cli) free_bytes: u64,
-    /// 0 if the file system makes inodes as it needs them.
+    /// The total number of inodes, or 0 if the file system allocates inodes dynamically.
     pub(in crate::cli) total_inodes: u64,
     pub(in crate::cli) free_inodes: u64,
 }
@@ -23,7 +23,7 @@ pub(in crate::cli) struct Volume {
 /// A line of `/proc/self/mountinfo`.
 pub(in crate::cli) struct Mount {
     pub(in crate::cli) point: String,
-    /// Like `ext4`.
+    /// The file system type, such as `ext4`.
     pub(in crate::cli) kind: String,
     pub(in crate::cli) options: Vec<String>,
 }
@@ -45,13 +45,13 @@ impl Volume {
         })
     }
 
-    /// Whether its files are only in memory.
+    /// Returns whether this is an in-memory file system.
     pub(in crate::cli) fn is_memory(&self) -> bool {
         self.mount.as_ref().is_some_and(|mount| matches!(mount.kind.as_str(), "tmpfs" | "ramfs" | "devtmpfs"))
     }
 }
 
-/// Finds the mount by its id: paths would mislead where one mount hides another.
+/// Finds the mount of a file descriptor by mount id. Matching by path would be wrong when one mount hides another.
 fn mount_of(descriptor: i32) -> Option<Mount> {
     let about = fs::read_to_string(format!("/proc/self/fdinfo/{descriptor}")).ok()?;
     let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();

@@ -1,4 +1,4 @@
-//! The files of a bundle. Each passes the redactor on its way in.
+//! Collects the files of a support bundle. Every file is redacted when it is added.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +15,7 @@ use crate::cli::value::shown;
 pub(super) struct Archive {
     redactor: Redactor,
     files: Vec<Part>,
-    /// What could not be got, and why.
+    /// The items that could not be collected, each with the reason.
     missing: Vec<(String, String)>,
 }
 
@@ -52,28 +52,28 @@ impl Archive {
     pub(super) fn json(&mut self, name: &str, about: &str, mut json: Result<Value, String>) {
         if let Ok(json) = &mut json {
             if let Some(why) = first_error(json) {
-                self.lacks(&format!("a part of {name}"), why);
+                self.lacks(&format!("part of {name}"), why);
             }
             self.redactor.json(json);
         }
         self.add(name, about, json.map(|json| format!("{json:#}\n")));
     }
 
-    /// Says what is inside, and what is not.
+    /// Returns a listing of the bundle's files and of the items that could not be collected.
     pub(super) fn contents(&self) -> String {
         let width = self.files.iter().map(|part| part.name.len()).max().unwrap_or(0);
         let line = |Part { name, about, content }: &Part| {
             format!("  {name:<width$}  {:>10}  {about}\n", in_units(content.len() as u64))
         };
-        let mut text = "Inside:\n".to_owned() + &self.files.iter().map(line).collect::<String>();
+        let mut text = "Contents:\n".to_owned() + &self.files.iter().map(line).collect::<String>();
         if !self.missing.is_empty() {
-            text += "\nCould not be got:\n";
+            text += "\nCould not be collected:\n";
             text.extend(self.missing.iter().map(|(name, why)| format!("  {name}: {why}\n")));
         }
         text
     }
 
-    /// Writes all files below one directory, with their list as `contents.txt`.
+    /// Writes a gzipped tar archive with all files and a `contents.txt` listing under `directory`.
     pub(super) fn write(&self, directory: &str, file: &File) -> io::Result<()> {
         let mut tar = tar::Builder::new(GzEncoder::new(file, Compression::default()));
         let contents = self.contents();

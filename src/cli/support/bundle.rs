@@ -17,31 +17,33 @@ use crate::cli::value;
 use crate::ids::Timestamp;
 use crate::security::audit::rfc_3339;
 
-const NOTICE: &str = "It has no records, and no password, token or private key that Ottla knows of.\n\
-It does have the names of hosts, topics, groups and users: look inside before you send it.\n";
+const NOTICE: &str = "The bundle contains no records, and no password, token or private key that Ottla can detect.\n\
+It does contain the names of hosts, topics, groups and users: review it before you send it.\n";
 
-/// Pack a broker's logs, metrics, states and configuration into one file, without secrets and without records.
+/// Collect a broker's logs, metrics, state and configuration into one archive.
+///
+/// The archive contains no secrets and no records.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Run it on the broker's machine, as root or as the broker's user. The broker may be down: what \
-cannot be got is listed. Without --brokers it asks this machine's broker, as `ottla doctor` does.\n\n\
+    after_help = "Run this command on the broker's host, as root or as the broker's user. The broker may be down: anything \
+    that cannot be collected is listed. Without --brokers it queries the local broker, like `ottla doctor`.\n\n\
 Examples:\n  sudo ottla support bundle\n  \
 ottla support bundle --config broker-1.toml --log broker-1.log --output trouble.tar.gz\n\n\
-Exit codes: 0 written, even with parts missing; 1 it could not be written; 2 wrong arguments."
+Exit codes: 0 written, even if parts are missing; 1 the bundle could not be written; 2 invalid arguments."
 )]
 pub struct Args {
     #[command(flatten)]
     which: Which,
-    /// The file to make; one that exists is not replaced. Left out: ottla-support-TIME.tar.gz.
+    /// The file to create (default: ottla-support-TIME.tar.gz). An existing file is never overwritten.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// A file with the broker's log; may be repeated.
+    /// A broker log file to include; may be repeated.
     #[arg(long, value_name = "FILE")]
     log: Vec<PathBuf>,
-    /// The service whose journal is taken.
+    /// The systemd unit whose journal to include.
     #[arg(long, value_name = "NAME", default_value = "ottla", value_parser = value::name)]
     unit: String,
-    /// Take so many MiB from the end of each log.
+    /// The number of MiB to include from the end of each log.
     #[arg(long, value_name = "MIB", default_value_t = 16, value_parser = value::number(1, 512_usize))]
     log_mebibytes: usize,
     #[command(flatten)]
@@ -53,35 +55,38 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let name = format!("ottla-support-{}Z", time.split('.').next().unwrap_or_default());
     let output = args.output.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
     check_paths(&output, &args.log).map_err(Failure::Usage)?;
+
     let broker = args.which.find()?;
     let mut client = Box::pin(contact(&broker, &args.connect)).await?;
     let configuration = Configuration::of(&broker);
     let mut secrets = configuration.secrets(&broker);
     secrets.extend(args.connect.login.secrets());
     let mut archive = Archive::new(Redactor::new(secrets));
-    // Metrics come first, before the other questions count in them.
+
+    // Scrape the metrics first, so that they do not include this command's other requests.
     let metrics = Box::pin(scrape::metrics(&broker, args.connect.timeout)).await;
     Box::pin(add_findings(&mut archive, &broker, &mut client, &args.connect)).await;
-    archive.text("config.txt", "the keys that are set", Ok(configuration.text()));
-    configuration.unreadable.iter().for_each(|why| archive.lacks("a part of config.txt", why));
+    archive.text("config.txt", "the configured keys", Ok(configuration.text()));
+    configuration.unreadable.iter().for_each(|why| archive.lacks("part of config.txt", why));
     add_logs(&mut archive, args);
     archive.text("metrics.txt", "the broker's metrics", metrics);
     match &mut client {
         Ok(client) => Box::pin(add_states(&mut archive, client)).await,
-        Err(why) => archive.lacks("the cluster's states", &why.to_string()),
+        Err(why) => archive.lacks("the cluster state", &why.to_string()),
     }
-    archive.text("system.txt", "the machine, and the broker's process", Ok(system::facts(&broker)));
-    let data_dir = broker.data_dir.as_deref().ok_or("the configuration has mistakes: give --data-dir".to_owned());
+    archive.text("system.txt", "the host and the broker's process", Ok(system::facts(&broker)));
+    let data_dir = broker.data_dir.as_deref().ok_or("the configuration is invalid: pass --data-dir".to_owned());
     archive.text("data-dir.txt", "names and sizes of the broker's files", data_dir.and_then(listing::listing));
+
     let written = write(&archive, &name, &output);
     written.map_err(|error| Failure::Data { what: output.display().to_string(), problem: error.to_string() })?;
     print_text(&format!("{}\nWritten to {}\n{NOTICE}", archive.contents(), output.display()))
 }
 
-/// Finds mistakes in the arguments before the work is done.
+/// Validates the output and log paths before any data is collected.
 fn check_paths(output: &Path, logs: &[PathBuf]) -> Result<(), String> {
     if fs::symlink_metadata(output).is_ok() {
-        return Err(format!("{} exists: name a new file with --output", output.display()));
+        return Err(format!("{} already exists: specify a new file with --output", output.display()));
     }
     if let Some(parent) = output.parent().filter(|parent| !parent.as_os_str().is_empty() && !parent.is_dir()) {
         return Err(format!("--output: there is no directory {}", parent.display()));
@@ -97,13 +102,13 @@ async fn add_findings(
     connect: &Connect,
 ) {
     let mut findings = Box::pin(examine(broker, client, &[], connect.timeout)).await;
-    // The message of a mistake quotes what stands there.
+    // A configuration error quotes the invalid value, which may be a secret, so report only its location.
     let problems = broker.config.as_ref().err().into_iter().flat_map(|problems| &problems.0);
     for (finding, problem) in findings.iter_mut().filter(|finding| finding.check == Check::Config).zip(problems) {
         finding.seen = place_of(problem);
     }
-    archive.text("doctor.txt", "what `ottla doctor` finds", Ok(doctor::text(broker, &findings)));
-    archive.json("doctor.json", "the same for programs", Ok(doctor::json(broker, &findings)));
+    archive.text("doctor.txt", "the findings of `ottla doctor`", Ok(doctor::text(broker, &findings)));
+    archive.json("doctor.json", "the findings as JSON", Ok(doctor::json(broker, &findings)));
 }
 
 fn add_logs(archive: &mut Archive, args: &Args) {
@@ -122,11 +127,11 @@ async fn add_states(archive: &mut Archive, client: &mut Client) {
     let topics = states::topics(client).await.map_err(|error| error.to_string());
     archive.json("topics.json", "topics with their replicas and configs", topics);
     archive.json("groups.json", "groups with their members and lag", Ok(states::groups(client).await));
-    archive.json("transactions.json", "transactions, and those that hang", Ok(states::transactions(client).await));
+    archive.json("transactions.json", "transactions, including hanging ones", Ok(states::transactions(client).await));
 }
 
 fn write(archive: &Archive, directory: &str, output: &Path) -> io::Result<()> {
     let file = File::options().write(true).create_new(true).mode(0o600).open(output)?;
-    // The first error is the one to tell.
+    // Remove the partial file on failure, and report the write error rather than any removal error.
     archive.write(directory, &file).inspect_err(|_| drop(fs::remove_file(output)))
 }

@@ -1,7 +1,6 @@
-//! The configuration as a bundle shows it, and the secrets that it leads to.
+//! Renders the broker's configuration for a support bundle, and finds the secrets that it refers to.
 //!
-//! No text of the file is copied. A value is shown only if a key of Ottla's takes it, so that comments, unknown keys
-//! and a password in the wrong place stay out.
+//! The file's text is never copied. A value is included only if it is valid for a known key, which keeps comments, unknown keys and misplaced passwords out of the bundle.
 
 use std::fs;
 use std::path::Path;
@@ -11,14 +10,14 @@ use crate::cli::client::read_secret;
 use crate::cli::host::LocalBroker;
 use crate::config::{Entry, Origin, Problem, Secret, entries, lenient};
 
-/// Words in the names of keys and variables whose values are secrets.
+/// A key or variable whose name contains one of these words is treated as a secret.
 const TELLING_WORDS: [&str; 5] = ["pass", "token", "secret", "authorization", "key"];
-/// No name, address or path is longer.
+/// A value longer than this cannot be a name, address or path.
 const VALUE_BYTES_MAX: usize = 300;
 
 pub(super) struct Configuration {
     entries: Vec<Entry>,
-    /// Why the file's entries are missing.
+    /// The reason why the configuration file could not be read, if any.
     pub(super) unreadable: Option<String>,
 }
 
@@ -37,34 +36,36 @@ impl Configuration {
             let origin = entry.line.map_or("the environment".to_owned(), |line| format!("line {line}"));
             match entry {
                 Entry { is_known: false, .. } => format!("# {origin}: an unknown key {LEFT_OUT}\n"),
-                Entry { is_taken: false, key, .. } => format!("# {origin}: {key} has a wrong value {LEFT_OUT}\n"),
+                Entry { is_taken: false, key, .. } => format!("# {origin}: {key} has an invalid value {LEFT_OUT}\n"),
                 Entry { key, value, .. } => format!("{key} = {}  # {origin}\n", shown(value)),
             }
         };
-        // Commands read variables that set no key, like OTTLA_PASSWORD.
+        // Skip environment variables that do not set a config key, such as OTTLA_PASSWORD, which the CLI reads.
         let entries = self.entries.iter().filter(|entry| entry.is_known || entry.line.is_some());
         "# All other keys have their defaults.\n".to_owned() + &entries.map(line).collect::<String>()
     }
 
-    /// Returns every secret that is in the configuration, or that it says the place of.
+    /// Returns every secret that the configuration contains or refers to.
     pub(super) fn secrets(&self, broker: &LocalBroker) -> Vec<String> {
         let read = |place: &Secret| match place {
-            // Its text only serves to be taken out, so the broker's rights do not matter.
+            // The secret is read only to redact it, so the permissions of the broker's user are not checked.
             Secret::File(file) => file.is_file().then(|| read_secret(file).ok())?,
             Secret::Env(_) => broker.secret(place).ok(),
         };
+
         let mut found = Vec::new();
         for entry in &self.entries {
             let Some(text) = entry.value.as_str() else { continue };
             let is_telling = TELLING_WORDS.iter().any(|word| entry.key.to_lowercase().contains(word));
             found.extend(match text.split_once(':') {
                 Some(("file", path)) if is_telling => read(&Secret::File(path.into())),
-                // The name of a variable that is not set may be the password itself.
+                // If no such variable is set, the supposed variable name may be the password itself.
                 Some(("env", name)) if is_telling => read(&Secret::Env(name.into())).or_else(|| Some(name.to_owned())),
                 _ => (is_pasted(text) || (is_telling && !entry.is_taken)).then(|| text.to_owned()),
             });
         }
-        // Once it has loaded, paths with ~ and those from the broker's working directory lead to their files.
+
+        // Also use the loaded configuration, in which `~` and paths relative to the broker's working directory are resolved.
         if let Ok(config) = &broker.config {
             let places = [&config.security.admin_password, &config.admin.token, &config.admin.otlp_authorization];
             found.extend(places.into_iter().flatten().filter_map(read));
@@ -73,7 +74,7 @@ impl Configuration {
     }
 }
 
-/// Whether a value is the content of a file, like a key or a set of keys, where its path belongs.
+/// Returns whether a value looks like pasted file content, such as a key or a key set, instead of a path.
 fn is_pasted(text: &str) -> bool {
     text.len() > VALUE_BYTES_MAX || text.trim().contains('\n') || text.trim().starts_with(['{', '-']) && text.len() > 20
 }
@@ -87,10 +88,10 @@ fn shown(value: &toml::Value) -> toml::Value {
     }
 }
 
-/// Says where a mistake is, and nothing of what stands there.
+/// Describes the location of a configuration error without quoting the value.
 pub(super) fn place_of(problem: &Problem) -> String {
     match &problem.origin {
         Origin::Default => problem.to_string(),
-        origin => format!("{origin} has a mistake, which `ottla doctor` names on that machine"),
+        origin => format!("{origin} is invalid; run `ottla doctor` on that host for details"),
     }
 }

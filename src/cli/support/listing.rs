@@ -1,4 +1,4 @@
-//! Names, sizes and times of the files in a data directory. It opens none of them.
+//! Lists the names, sizes and modification times of the files in a data directory, without opening them.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -12,10 +12,10 @@ use crate::security::audit::rfc_3339;
 
 const FILES_MAX: usize = 100_000;
 
-/// Lists the upper levels first, so that a listing which is cut still has the broker's own files.
+/// Lists the directory breadth-first, so that a truncated listing still includes the broker's top-level files.
 pub(super) fn listing(data_dir: &Path) -> Result<String, String> {
     fs::read_dir(data_dir).map_err(|error| format!("{}: {error}", data_dir.display()))?;
-    let mut text = format!("# {}: mode, owner, bytes, bytes on the disk, last change, name\n", data_dir.display());
+    let mut text = format!("# {}: mode, owner, bytes, bytes on disk, modified, name\n", data_dir.display());
     let (mut directories, mut left) = (VecDeque::from([data_dir.to_owned()]), FILES_MAX);
     // Writing to a string does not fail.
     while let Some(directory) = directories.pop_front().filter(|_| left > 0) {
@@ -24,7 +24,7 @@ pub(super) fn listing(data_dir: &Path) -> Result<String, String> {
         left -= paths.len();
         paths.sort();
         for path in paths {
-            // A running broker deletes files meanwhile.
+            // A running broker may delete files during the scan.
             let Ok(about) = fs::symlink_metadata(&path) else { continue };
             let name = shown(&path.strip_prefix(data_dir).unwrap_or(&path).to_string_lossy());
             let changed = rfc_3339(Timestamp(about.mtime().saturating_mul(1000)));
@@ -33,5 +33,5 @@ pub(super) fn listing(data_dir: &Path) -> Result<String, String> {
             directories.extend(about.is_dir().then_some(path));
         }
     }
-    Ok(if left == 0 { text + &format!("# cut after {FILES_MAX} files\n") } else { text })
+    Ok(if left == 0 { text + &format!("# truncated after {FILES_MAX} files\n") } else { text })
 }

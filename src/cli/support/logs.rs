@@ -1,4 +1,4 @@
-//! The ends of a broker's logs.
+//! Reads the tail of a broker's log files and systemd journal.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::cli::host::program;
 
-/// How much of a file's beginning tells whether it is text.
+/// The number of leading bytes that are inspected to decide whether a file is text.
 const HEAD_BYTES: u64 = 4096;
-/// No line of the journal is shorter, so `bytes / this` lines are enough.
+/// A lower bound on the length of a journal line, used to convert the byte limit into a line count.
 const LINE_BYTES_MIN: usize = 100;
 
 /// Returns the last bytes of a service's journal.
@@ -17,7 +17,7 @@ pub(super) fn journal(unit: &str, bytes_max: usize, patience: Duration) -> Resul
     let (unit, lines) = (format!("--unit={unit}"), format!("--lines={}", bytes_max / LINE_BYTES_MIN));
     let arguments = [&unit, &lines, "--output=short-iso-precise", "--no-pager", "--quiet"];
     let bytes = program::output("journalctl", &arguments, patience, bytes_max);
-    let bytes = bytes.map_err(|why| format!("{why}; --log FILE adds a log, and --unit names another service"))?;
+    let bytes = bytes.map_err(|why| format!("{why}; use --log FILE to add a log file, or --unit to select another service"))?;
     Ok(whole_lines(&bytes, bytes.len() == bytes_max))
 }
 
@@ -26,9 +26,9 @@ pub(super) fn file(path: &Path, bytes_max: usize) -> Result<String, String> {
     let read = || -> io::Result<String> {
         let (mut file, mut bytes) = (File::open(path)?, Vec::new());
         file.by_ref().take(HEAD_BYTES).read_to_end(&mut bytes)?;
-        // A partition's log is called .log too, and has records.
+        // Reject binary files: partition segments also end in `.log`, and they contain records.
         if bytes.contains(&0) {
-            return Err(io::Error::other("it is no text; unpack a compressed log first"));
+            return Err(io::Error::other("not a text file; decompress a compressed log first"));
         }
         let start = file.metadata()?.len().saturating_sub(bytes_max as u64);
         file.seek(SeekFrom::Start(start))?;
@@ -39,11 +39,11 @@ pub(super) fn file(path: &Path, bytes_max: usize) -> Result<String, String> {
     read().map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Drops a first line that was cut: the rest of a secret in it would not be recognised.
+/// Drops the first line if it was truncated, because the redactor would not recognize a partial secret in it.
 fn whole_lines(bytes: &[u8], is_cut: bool) -> String {
     let text = String::from_utf8_lossy(bytes);
     match is_cut {
-        true => format!("(earlier lines are left out)\n{}", text.split_once('\n').unwrap_or_default().1),
+        true => format!("(earlier lines omitted)\n{}", text.split_once('\n').unwrap_or_default().1),
         false => text.into_owned(),
     }
 }

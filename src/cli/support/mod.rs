@@ -1,4 +1,4 @@
-//! `ottla support ...`: what an operator sends along with a question.
+//! `ottla support ...`: collects diagnostics to attach to a support request.
 
 mod archive;
 mod bundle;
@@ -15,7 +15,7 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// Gather what is needed to look into a trouble.
+/// Collect diagnostics for troubleshooting.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]

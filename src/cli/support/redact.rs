@@ -1,26 +1,26 @@
-//! Takes secrets out of text: those that are known by their value, and others by the form around them.
+//! Redacts secrets from text. Known secrets are matched by value, and unknown secrets by patterns.
 
 use regex::{Captures, Regex};
 use serde_json::Value;
 
-/// What stands where something was taken out.
-pub(super) const LEFT_OUT: &str = "(left out)";
-/// A shorter secret would be found all over, and the gaps would give it away.
+/// The placeholder for redacted text.
+pub(super) const LEFT_OUT: &str = "(redacted)";
+/// Shorter secrets are not redacted: they would match ordinary text, and the pattern of redactions would reveal them.
 const SECRET_BYTES_MIN: usize = 4;
 
 const PRIVATE_KEY: &str = r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)";
 const URL: &str = r#"(?i-u:https?)://[^\s"\\]+"#;
-/// What a start says of a mistake in the configuration. It may quote a password that once stood in the wrong place.
+/// Matches configuration errors logged at startup, which may quote a misplaced password.
 const MISTAKE: &str = concat!(
     r"(\.toml:[0-9]+: |environment OTTLA_[A-Z0-9_]+: |:[0-9]+: [a-z_]+\.[a-z_.]+: must ).*",
     r"|(:[0-9]+: ).*: unknown (?:key|section).*"
 );
-/// `password=...` and its like, as other programs log them.
+/// Matches `password=...` and similar patterns that other programs log.
 const NAMED: &str =
     r#"(?i-u:((?:password|passwd|secret|token)(?: *= *|" *: *)|bearer +|authorization: +basic +))(?:"[^"\n]*"|\S+)"#;
 
 pub(super) struct Redactor {
-    /// Longest first: one may be a part of another.
+    /// The known secrets, longest first, because one secret may contain another.
     secrets: Vec<String>,
     private_key: Regex,
     url: Regex,
@@ -32,21 +32,23 @@ impl Redactor {
     pub(super) fn new(known: impl IntoIterator<Item = String>) -> Self {
         let mut secrets = Vec::new();
         for secret in known {
-            // A log may have it escaped, or without the scheme of its header.
+            // A secret may be logged in escaped form, or without its `Basic` or `Bearer` prefix.
             let escaped = [Value::from(secret.as_str()).to_string(), format!("{secret:?}")];
             secrets.extend(escaped.map(|quoted| quoted[1..quoted.len() - 1].to_owned()));
             secrets.extend(["Basic ", "Bearer "].iter().filter_map(|it| secret.strip_prefix(it)).map(str::to_owned));
             secrets.push(secret);
         }
+
         secrets.retain(|secret| secret.trim().len() >= SECRET_BYTES_MIN);
         secrets.sort_by(|a, b| (b.len(), a).cmp(&(a.len(), b)));
         secrets.dedup();
+
         let [private_key, url, mistake, named] =
             [PRIVATE_KEY, URL, MISTAKE, NAMED].map(|pattern| Regex::new(pattern).expect("the pattern is a constant"));
         Self { secrets, private_key, url, mistake, named }
     }
 
-    /// For any text.
+    /// Redacts known secrets, private keys and the sensitive parts of URLs.
     pub(super) fn text(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for secret in &self.secrets {
@@ -58,15 +60,15 @@ impl Redactor {
         self.url.replace_all(&text, |found: &Captures<'_>| server_of(&found[0])).into_owned()
     }
 
-    /// For a log, which may have secrets that are not known here.
+    /// Redacts a log. Also applies the patterns for secrets whose values are not known.
     pub(super) fn log(&self, text: &str) -> String {
-        // Keys go first: the line of a mistake may have the beginning of one, by which its other lines are found.
+        // Redact private keys first: a configuration error may contain a key's BEGIN line, which is needed to find the rest of the key.
         let text = self.text(text);
         let text = self.mistake.replace_all(&text, format!("${{1}}${{2}}{LEFT_OUT}"));
         self.named.replace_all(&text, format!("${{1}}\"{LEFT_OUT}\"")).into_owned()
     }
 
-    /// For the texts in JSON, so that it stays JSON.
+    /// Redacts the string values in a JSON document, so that the document stays valid.
     pub(super) fn json(&self, value: &mut Value) {
         match value {
             Value::String(text) => *text = self.text(text),
@@ -77,12 +79,12 @@ impl Redactor {
     }
 }
 
-/// Returns a URL's scheme, host and port. The user, the password, the path and the query may each be a secret.
+/// Reduces a URL to its scheme, host and port, because the user, password, path and query may all contain secrets.
 pub(super) fn server_of(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let (authority, behind) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     match (authority.rsplit('@').next(), behind) {
-        // A password with a slash, or a query with an at sign: it cannot be told where the host is.
+        // The host is ambiguous: the password may contain a slash, or the query an at sign.
         _ if behind.contains('@') => format!("{scheme}://{LEFT_OUT}"),
         (Some(host), "" | "/") => format!("{scheme}://{host}{behind}"),
         (host, _) => format!("{scheme}://{}/{LEFT_OUT}", host.unwrap_or_default()),

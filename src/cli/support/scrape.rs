@@ -1,4 +1,4 @@
-//! Reads the metrics from the admin port of this machine's broker.
+//! Scrapes the metrics from the local broker's admin port.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,20 +17,21 @@ use crate::security::tls;
 const BYTES_MAX: usize = 64 << 20;
 
 pub(super) async fn metrics(broker: &LocalBroker, patience: Duration) -> Result<String, String> {
-    let config = broker.config.as_ref().map_err(|_| "the configuration has mistakes")?;
-    let own = broker.process.as_ref().ok_or("no broker is seen to run on this data directory")?.id;
-    let mut address = config.admin.listen.clone().filter(|it| it.port != 0).ok_or("admin.listen names no port")?;
-    // Another program must not get the token.
+    let config = broker.config.as_ref().map_err(|_| "the configuration is invalid")?;
+    let own = broker.process.as_ref().ok_or("no running broker was found for this data directory")?.id;
+    let mut address = config.admin.listen.clone().filter(|it| it.port != 0).ok_or("admin.listen does not specify a port")?;
+    // Never send the token to another process that is listening on the port.
     if let Some((id, name)) = listening_on(address.port, Some(own)).filter(|(id, _)| *id != own) {
-        return Err(format!("{address} is taken by {name}, process {id}"));
+        return Err(format!("{address} is in use by {name}, process {id}"));
     }
     if address.is_unspecified() {
         address = HostPort::new(if address.host.contains(':') { "::1" } else { "127.0.0.1" }, address.port);
     }
+
     let token = config.admin.token.as_ref().map(|place| broker.secret(place)).transpose();
     let token = token.map_err(|why| format!("admin.token: {why}"))?;
     let asked = timeout(patience, Box::pin(ask(config, &address, token))).await;
-    let body = asked.unwrap_or_else(|_| Err("no answer".into())).map_err(|error| format!("{address}: {error}"))?;
+    let body = asked.unwrap_or_else(|_| Err("request timed out".into())).map_err(|error| format!("{address}: {error}"))?;
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
@@ -43,7 +44,7 @@ async fn ask(config: &Config, address: &HostPort, token: Option<String>) -> Resu
     exchange(connect(config, address).await?, request, BYTES_MAX).await
 }
 
-/// A broker's certificate seldom names the address of its admin port, so the names that it must have are tried.
+/// Connects to the admin port. A broker's certificate rarely covers the admin address, so with TLS this first tries the host names that the certificate must cover.
 async fn connect(config: &Config, address: &HostPort) -> Result<Connection, Failure> {
     let open = async || TokioNetwork.connect(&address.to_string()).await;
     if !config.admin.tls {
@@ -52,7 +53,7 @@ async fn connect(config: &Config, address: &HostPort) -> Result<Connection, Fail
     let (trusted, listeners) =
         (tls::local_config(config, &config.admin.certificate, false)?, config.kafka.all_listeners());
     let of_clients = listeners.iter().filter(|it| it.protocol.has_tls()).map(|it| it.advertised(0).host);
-    let mut refusal = Failure::from("there is no name to try");
+    let mut refusal = Failure::from("no TLS server name to try");
     for name in of_clients.chain([config.cluster.tls_name.clone(), address.host.clone()]) {
         match tls::connect(Arc::clone(&trusted), tls::server_name(&name)?, open().await?).await {
             Ok(connection) => return Ok(connection),

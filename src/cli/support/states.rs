@@ -1,6 +1,6 @@
-//! What the cluster tells of itself, its topics, groups and transactions. No record is asked for.
+//! Collects the state of the cluster and its topics, groups and transactions. No records are fetched.
 //!
-//! What one broker or group does not tell stands as an `error` in its place.
+//! If the state of a broker or group cannot be collected, an `error` field takes its place.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +19,16 @@ use crate::protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest, ListTransactionsRequest,
 };
 
-/// So many partitions are named that lack a leader or a replica.
+/// The maximum number of leaderless or under-replicated partitions to list.
 const PARTITIONS_MAX: usize = 1000;
-/// The topics in one request for configs.
+/// The maximum number of topics in one DescribeConfigs request.
 const TOPICS_AT_ONCE: usize = 200;
-/// DescribeConfigs' numbers for topics, and for a value that a topic has set itself.
+/// The DescribeConfigs resource type of a topic.
 const TOPIC_RESOURCE: i8 = 2;
+/// The DescribeConfigs source of a topic-level override.
 const SOURCE_TOPIC: i8 = 1;
 
-/// The key that marks what could not be got.
+/// The JSON key that marks an item that could not be collected.
 pub(super) const ERROR: &str = "error";
 
 fn or_error<E: ToString>(result: Result<Value, E>) -> Value {
@@ -42,12 +43,12 @@ pub(super) async fn cluster(client: &mut Client) -> Result<Value, ClientError> {
     Ok(measured(client, PARTITIONS_MAX).await?.json(PARTITIONS_MAX))
 }
 
-/// Each broker's version, rates and slow requests, and what it has on its disk.
+/// Returns each broker's version, rates, slow requests and disk usage.
 pub(super) async fn reports(client: &mut Client) -> Value {
     let mut all = Vec::new();
     for id in brokers(client) {
         let report = client.report(id).await.map_err(|error| error.to_string());
-        let report = report.and_then(|report| Ok(json!(report.ok_or("its version makes no reports")?)));
+        let report = report.and_then(|report| Ok(json!(report.ok_or("the broker's version does not support reports")?)));
         all.push(json!({"broker": id, "report": or_error(report), "disk": or_error(disk(client, id).await)}));
     }
     json!({ "brokers": all })
@@ -85,7 +86,7 @@ pub(super) async fn topics(client: &mut Client) -> Result<Value, ClientError> {
     Ok(json!({ "topics": topics.iter().map(topic).collect::<Vec<_>>() }))
 }
 
-/// The configs that topics have set themselves, by topic.
+/// Returns the config overrides of each topic, excluding sensitive values.
 async fn own_configs(
     client: &mut Client,
     topics: &[MetadataResponseTopic],
@@ -105,7 +106,7 @@ async fn own_configs(
     Ok(results.collect())
 }
 
-/// Describes groups for as long as one request may take, and only lists the rest.
+/// Describes as many groups as possible within one request timeout, and only lists the rest.
 pub(super) async fn groups(client: &mut Client) -> Value {
     let (mut listed, mut all) = (Vec::new(), Vec::new());
     for id in brokers(client) {
@@ -115,13 +116,14 @@ pub(super) async fn groups(client: &mut Client) -> Value {
             Err(error) => all.push(json!({"coordinator": id, ERROR: error.to_string()})),
         }
     }
-    // Groups that are empty, or stable, are seldom the trouble.
+
+    // Describe empty and stable groups last, because they rarely cause problems.
     listed.sort_by_key(|it| (&*it.group_state == "Empty", &*it.group_state == "Stable", it.group_id.to_string()));
     let until = Instant::now() + client.timeout();
     for it in listed {
         let described = match Instant::now() < until {
             true => Box::pin(one_group(client, &it.group_id)).await.map_err(|failure| failure.to_string()),
-            false => Err("there was no time to describe all groups: --timeout gives more".to_owned()),
+            false => Err("ran out of time to describe all groups: increase --timeout".to_owned()),
         };
         all.push(described.unwrap_or_else(|why| json!({"group": *it.group_id, "state": *it.group_state, ERROR: why})));
     }

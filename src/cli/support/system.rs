@@ -1,4 +1,4 @@
-//! Facts of the machine and of the broker's process, as the kernel tells them.
+//! Collects the kernel's information about the host and the broker's process.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use crate::cli::host::{LocalBroker, Volume, now_ms};
 use crate::ids::Timestamp;
 use crate::security::audit::rfc_3339;
 
-/// Not the list of mounts, and not the kernel's command line: both may have passwords.
+/// The system files to include. The mount list and the kernel command line are excluded because they may contain passwords.
 const OF_MACHINE: [&str; 14] = [
     "/etc/os-release",
     "/proc/version",
@@ -25,7 +25,7 @@ const OF_MACHINE: [&str; 14] = [
     "/proc/sys/fs/file-nr",
 ];
 const OF_PROCESS: [&str; 5] = ["cmdline", "status", "limits", "io", "cgroup"];
-/// The files of a data directory that say whose it is, and how its last run ended.
+/// The data directory files that record the broker's identity and how its last run ended.
 const OF_DATA_DIR: [&str; 2] = ["identity.toml", "life.toml"];
 
 pub(super) fn facts(broker: &LocalBroker) -> String {
@@ -38,6 +38,7 @@ pub(super) fn facts(broker: &LocalBroker) -> String {
     {
         text += &format!("data on {} ({}), {free_bytes} of {total_bytes} bytes free\n", mount.point, mount.kind);
     }
+
     let of_process = broker.process.iter().flat_map(|process| OF_PROCESS.map(|name| process.file(name)));
     let of_data_dir = broker.data_dir.iter().flat_map(|directory| OF_DATA_DIR.map(|name| directory.join(name)));
     for file in of_data_dir.chain(of_process).chain(OF_MACHINE.map(PathBuf::from)) {
@@ -47,11 +48,11 @@ pub(super) fn facts(broker: &LocalBroker) -> String {
 }
 
 fn read(file: &Path) -> String {
-    // The broker's user may have put a link there, to a file that only root can read.
+    // Do not follow symlinks: the broker's user could plant one that points to a file that only root can read.
     if file.ends_with(OF_DATA_DIR[0]) || file.ends_with(OF_DATA_DIR[1]) {
         let is_plain = |about: fs::Metadata| about.is_file() && about.len() < 64 << 10;
         if !fs::symlink_metadata(file).is_ok_and(is_plain) {
-            return "(there is no such file of a broker)".to_owned();
+            return "(missing, or not a broker file)".to_owned();
         }
     }
     fs::read_to_string(file).map_or_else(|error| format!("({error})"), |text| text.replace('\0', " "))
