@@ -6,7 +6,9 @@ use crate::cli::value;
 use crate::protocol::messages::CreatePartitionsRequest;
 use crate::protocol::messages::create_partitions::CreatePartitionsTopic;
 
-/// Add partitions to topics. Records with keys go to other partitions from then on.
+/// Add partitions to topics.
+///
+/// This changes which partition a key maps to.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  ottla topic add-partitions orders --add 4\n  ottla topic add-partitions orders --total 12"
@@ -16,13 +18,13 @@ pub struct Args {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
     topics: Vec<String>,
-    /// How many more.
+    /// The number of partitions to add.
     #[arg(short = 'n', long, value_parser = value::number(1, i32::MAX))]
     add: Option<i32>,
-    /// How many there shall be.
+    /// The new total number of partitions.
     #[arg(short, long, value_parser = value::number(1, i32::MAX))]
     total: Option<i32>,
-    /// Only say whether it would work.
+    /// Validate the request without changing anything.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -34,10 +36,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut topics = Vec::new();
     for name in &args.topics {
         let now = client.topic(name, false).await?.partitions.len();
-        let now = i32::try_from(now).expect("a count from an array of the protocol");
+        let now = i32::try_from(now).expect("protocol array lengths fit in an i32");
         let count = args.total.unwrap_or_else(|| now.saturating_add(args.add.unwrap_or(0)));
         topics.push(CreatePartitionsTopic { name: name.as_str().into(), count, assignments: None });
     }
+
     let request = CreatePartitionsRequest {
         topics,
         timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),

@@ -7,13 +7,15 @@ use crate::cli::value;
 use crate::protocol::messages::IncrementalAlterConfigsRequest;
 use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
-/// The operations of KIP-339, by their numbers.
+/// The SET operation code of IncrementalAlterConfigs (KIP-339). The other operations follow.
 pub(super) const SET: i8 = 0;
 pub(super) const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// Change configurations of topics; what is not named stays.
+/// Change topic configs.
+///
+/// Configs that are not specified keep their values.
 #[derive(Debug, clap::Args)]
 #[command(
     visible_alias = "alter-config",
@@ -25,19 +27,19 @@ pub struct Args {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
     topics: Vec<String>,
-    /// Set a configuration; may be repeated.
+    /// Set a config; may be repeated.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
     set: Vec<(String, String)>,
-    /// Give configurations their defaults back; may be repeated.
+    /// Reset configs to their defaults; may be repeated.
     #[arg(short, long, value_delimiter = ',', value_name = "KEY,...", alias = "delete", value_parser = value::name)]
     unset: Vec<String>,
-    /// Add an element to a configuration that is a list; may be repeated.
+    /// Add an element to a list config; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = config)]
     append: Vec<(String, String)>,
-    /// Take an element out of a configuration that is a list; may be repeated.
+    /// Remove an element from a list config; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = config)]
     subtract: Vec<(String, String)>,
-    /// Only say whether it would work.
+    /// Validate the request without changing anything.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

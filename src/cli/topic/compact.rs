@@ -17,19 +17,19 @@ use crate::server::handlers::compaction::COMPACT;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
-/// Clean a compacted topic now, its active segments included, and wait until the leaders have.
+/// Compact a topic now, including its active segments.
 ///
-/// min.compaction.lag.ms, delete.retention.ms and open transactions still count.
+/// The topic must have compaction enabled. The command waits until the leaders have finished. min.compaction.lag.ms, delete.retention.ms and open transactions are still respected.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla topic compact accounts\n  ottla topic compact accounts --no-wait")]
 pub struct Args {
     /// The topic.
     #[arg(value_parser = value::topic)]
     topic: String,
-    /// End as soon as the leaders were asked.
+    /// Exit as soon as compaction has been requested.
     #[arg(long)]
     no_wait: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -41,12 +41,13 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let (mut asked, mut told, mut heard) = (Vec::new(), Instant::now(), Instant::now());
     loop {
         let topic = client.topic(&args.topic, false).await?;
-        // A new leader does not know what the last one was asked.
+        // Repeat the request after a leader change, because the new leader does not know about it.
         let epochs: Vec<_> = topic.partitions.iter().map(|it| (it.leader_id, it.leader_epoch)).collect();
         if asked != epochs {
             request(&mut client, &args.topic, &topic).await?;
             asked = epochs;
         }
+
         let statuses = compaction::ask(&mut client, &topic).await?;
         let silent = topic.partitions.len().saturating_sub(statuses.len());
         let left = silent + statuses.values().filter(|status| status.requests > 0 && !status.is_blocked).count();
@@ -56,9 +57,10 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         if left == 0 || args.no_wait || heard.elapsed() > client.timeout() {
             return report(args, &topic, &statuses);
         }
+
         if told.elapsed() >= TELL_EVERY {
             told = Instant::now();
-            eprintln!("{left} of {} partitions are left; they are cleaned even if this command ends", asked.len());
+            eprintln!("{left} of {} partitions remaining; compaction continues even if this command exits", asked.len());
         }
         sleep(LOOK_EVERY).await;
     }
@@ -85,11 +87,12 @@ fn report(args: &Args, topic: &MetadataResponseTopic, statuses: &Statuses) -> Re
             print_json(&json!({"topic": args.topic, "partitions": partitions}))?;
         }
     }
+
     let outcome = |index: i32| {
         let (code, why) = match statuses.get(&index) {
             None => (ErrorCode::LEADER_NOT_AVAILABLE, None),
             Some(it) if it.is_blocked => {
-                (ErrorCode::KAFKA_STORAGE_ERROR, it.waits_for.as_ref().map(|what| format!("it waits for {what}")))
+                (ErrorCode::KAFKA_STORAGE_ERROR, it.waits_for.as_ref().map(|what| format!("compaction is waiting for {what}")))
             }
             Some(_) => (ErrorCode::NONE, None),
         };

@@ -1,4 +1,4 @@
-//! How the compaction of a topic's partitions stands, as their leaders say.
+//! Fetches and prints the compaction status of a topic's partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,14 +10,14 @@ use crate::protocol::messages::describe_configs::DescribeConfigsResource;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::server::handlers::compaction::{CompactionStatus, STATUS};
 
-/// By partition.
+/// The compaction status of each partition, by partition index.
 pub(super) type Statuses = BTreeMap<i32, CompactionStatus>;
 
 pub(super) fn leaders(topic: &MetadataResponseTopic) -> BTreeSet<i32> {
     topic.partitions.iter().map(|partition| partition.leader_id).filter(|leader| *leader >= 0).collect()
 }
 
-/// Asks the leaders. Nothing is said of a topic that is not compacted, nor by Kafka.
+/// Queries the partition leaders for their compaction status. The result is empty for a non-compacted topic and for Apache Kafka brokers.
 pub(super) async fn ask(client: &mut Client, topic: &MetadataResponseTopic) -> Result<Statuses, ClientError> {
     let resource = DescribeConfigsResource {
         resource_type: TOPIC_RESOURCE,

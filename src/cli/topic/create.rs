@@ -9,9 +9,9 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreatableTopicResult};
 
-/// The warning for two replicas: each partition needs a majority of its replicas.
+/// The warning for a replication factor of two, which tolerates no failure because a partition needs a majority of its replicas.
 const TWO_REPLICAS: &str =
-    "two replicas take no writes while either broker is away; --replication-factor 3 goes on without one";
+    "with two replicas, writes are rejected while either broker is offline; --replication-factor 3 tolerates one failure";
 
 /// Create topics.
 #[derive(Debug, clap::Args)]
@@ -19,25 +19,25 @@ const TWO_REPLICAS: &str =
 ottla topic create orders payments --partitions 12 --config retention.ms=86400000 --config cleanup.policy=delete\n  \
 ottla topic create orders --if-not-exists --format json")]
 pub struct Args {
-    /// The names: letters, digits, '.', '_' and '-', at most 249.
+    /// The topic names: up to 249 letters, digits, '.', '_' and '-'.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
     topics: Vec<String>,
-    /// Partitions of each topic; left out, the broker's default.
+    /// The number of partitions per topic (default: the broker's setting).
     #[arg(short, long, default_value_t = -1, value_parser = value::number(-1, i32::MAX), hide_default_value = true)]
     partitions: i32,
-    /// Replicas of each partition; left out, the broker's default.
+    /// The number of replicas per partition (default: the broker's setting).
     #[arg(short, long, default_value_t = -1, value_parser = value::number(-1, i16::MAX), hide_default_value = true, alias = "replicas")]
     replication_factor: i16,
-    /// A configuration of the topics; may be repeated.
+    /// A topic config to set; may be repeated.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = config)]
     config: Vec<(String, String)>,
-    /// It is fine if a topic is there already.
+    /// Do not fail if a topic already exists.
     #[arg(long)]
     if_not_exists: bool,
-    /// Only say whether it would work.
+    /// Validate the request without creating anything.
     #[arg(long)]
     dry_run: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -86,6 +86,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             .collect();
         print_table(["TOPIC", "PARTITIONS", "REPLICAS"], &rows)?;
     }
+
     let outcome = |topic: &CreatableTopicResult| {
         let code = if exists(topic.error_code) { ErrorCode::NONE } else { topic.error_code };
         Outcome::new(&topic.name, code, topic.error_message.as_deref())

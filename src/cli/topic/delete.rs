@@ -11,20 +11,20 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::DeleteTopicsRequest;
 use crate::protocol::messages::delete_topics::{DeletableTopicResult, DeleteTopicState};
 
-/// The first version of DeleteTopics that names topics in structs (KIP-516).
+/// The first DeleteTopics version that identifies topics with structs instead of plain names (KIP-516).
 const STRUCTS_FROM: i16 = 6;
 
-/// Delete topics and all that is in them.
+/// Delete topics and all their records.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla topic delete orders\n  ottla topic delete orders payments --if-exists")]
 pub struct Args {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
     topics: Vec<String>,
-    /// It is fine if a topic is not there.
+    /// Do not fail if a topic does not exist.
     #[arg(long)]
     if_exists: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 /// Deletes topics, and returns the result of each.
 ///
 /// # Errors
-/// If no answer came.
+/// Fails if the controller does not respond.
 pub(crate) async fn delete(
     client: &mut crate::cli::client::Client,
     topics: &[&str],

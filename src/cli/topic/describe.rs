@@ -12,7 +12,7 @@ use crate::cli::value;
 use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use crate::protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 
-/// The sources that DescribeConfigs names (KIP-226), by their numbers.
+/// The config source codes of DescribeConfigs (KIP-226) and their names.
 const SOURCES: [(i8, &str); 6] = [
     (1, "topic"),
     (2, "dynamic-broker"),
@@ -22,13 +22,13 @@ const SOURCES: [(i8, &str); 6] = [
     (6, "dynamic-broker-logger"),
 ];
 
-/// The prefix of topic configs that only Ottla's brokers have.
+/// The prefix of Ottla-specific topic configs.
 const OWN_PREFIX: &str = "ottla.";
-/// Shown for topics whose policy asks for compaction, if their leaders' version of Ottla lacks it.
+/// The note shown for a compacted topic whose leaders run a version of Ottla without compaction.
 const NOT_COMPACTING: &str =
     "cleanup.policy=compact is set, but compaction is not running: every record is kept, none is deleted by time";
 
-/// Describe topics: partitions, leaders, offsets, configurations.
+/// Show the partitions, leaders, offsets and configs of topics.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla topic describe orders\n  ottla topic describe orders --all-configs\n  \
 ottla topic describe orders payments --format json")]
@@ -36,10 +36,10 @@ pub struct Args {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC", value_parser = value::topic)]
     topics: Vec<String>,
-    /// Show the configurations that are not the topic's own, too.
+    /// Show all configs, including inherited defaults.
     #[arg(short, long)]
     all_configs: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -103,6 +103,7 @@ impl Described {
         print_text(&format!(
             "Topic       {name}\nId          {id}\nPartitions  {partitions}\nReplicas    {replicas}\n{note}\n"
         ))?;
+
         let list = |nodes: &[i32]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let row = |partition: &MetadataResponsePartition| {
             let (start, end) = self.bounds(partition);
@@ -123,6 +124,7 @@ impl Described {
             compaction::print(&self.compaction)?;
             print_text("\n")?;
         }
+
         let shown = |config: &&DescribeConfigsResourceResult| all_configs || config.config_source == SOURCE_TOPIC;
         let rows: Vec<_> = self
             .configs
@@ -131,7 +133,7 @@ impl Described {
             .map(|c| [c.name.to_string(), shown_value(c), source(c.config_source).to_owned()])
             .collect();
         match rows.is_empty() {
-            true => print_text("No configs of its own (--all-configs shows what holds).\n"),
+            true => print_text("No config overrides (--all-configs shows the effective values).\n"),
             false => print_table(["CONFIG", "VALUE", "SOURCE"], &rows),
         }
     }

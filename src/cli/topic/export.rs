@@ -21,7 +21,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::record::Record;
 
-/// The configs that decide which records a topic takes and keeps. Another cluster may have other defaults for them.
+/// The configs that determine which records a topic accepts and keeps. They are exported even if inherited, because another cluster may have different defaults.
 const INHERITED: [&str; 7] = [
     "cleanup.policy",
     "delete.retention.ms",
@@ -31,13 +31,12 @@ const INHERITED: [&str; 7] = [
     "retention.bytes",
     "retention.ms",
 ];
-/// These name brokers, and so mean nothing in another cluster.
+/// Configs that refer to broker ids, and are therefore meaningless in another cluster.
 const OF_THIS_CLUSTER: [&str; 2] = ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"];
 
-/// Save whole topics: their committed records, their configs, and the offsets of their groups.
+/// Export topics with their committed records, configs and group offsets.
 ///
-/// The export is JSON lines with checksums. Producers and consumers may go on meanwhile. The source may be any Kafka
-/// cluster.
+/// The export is in JSON Lines format, with checksums. Producers and consumers can keep running during the export. The source can be any Kafka cluster.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla topic export orders --output orders.jsonl\n  \
 ottla topic export --all --output backup.jsonl.zst\n  \
@@ -46,14 +45,13 @@ pub struct Args {
     /// The topics.
     #[arg(required_unless_present = "all", value_name = "TOPIC", value_parser = value::topic)]
     topics: Vec<String>,
-    /// All topics but the brokers' internal ones.
+    /// Export all topics except internal ones.
     #[arg(long, conflicts_with = "topics")]
     all: bool,
-    /// The file, compressed if its name ends in .gz or .zst. It is replaced when the export is whole. Left out:
-    /// standard output.
+    /// The output file (default: standard output), compressed if its name ends in .gz or .zst. An existing file is replaced only when the export is complete.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Leave out the offsets of groups.
+    /// Do not export group offsets.
     #[arg(long)]
     no_groups: bool,
     #[command(flatten)]
@@ -64,7 +62,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let path = args.output.as_deref().filter(|path| *path != Path::new("-"));
     let output = Output::open(path)?;
     let has_terminal = path.is_none() && io::stdout().is_terminal();
-    // A write to a pipe may block for ever, and only a signal that is not caught ends that.
+    // Catch signals only if a temporary file needs cleanup. A write to a pipe may block indefinitely, and only an uncaught signal interrupts it.
     if !output.needs_cleanup() {
         return Box::pin(export(args, output, has_terminal)).await;
     }
@@ -83,12 +81,13 @@ async fn export(args: &Args, output: Output, has_terminal: bool) -> Result<(), F
     for name in &names {
         let topic = client.topic(name, false).await?;
         if topic.is_internal {
-            return Err(Failure::Usage(format!("{name} is internal: groups' offsets come with the topics they read")));
+            return Err(Failure::Usage(format!("{name} is internal: group offsets are exported with the topics that they refer to")));
         }
         head.topics.push(describe(&mut client, name, &topic).await?);
         found.push(topic);
     }
-    // The groups are asked before the ends are, so that no group is ahead of the records.
+
+    // Fetch the group offsets before the end offsets, so that no group offset is ahead of the exported records.
     if !args.no_groups {
         head.groups = groups(&mut client, &head.topics).await?;
     }
@@ -96,6 +95,7 @@ async fn export(args: &Args, output: Output, has_terminal: bool) -> Result<(), F
     for topic in &head.topics {
         ranges.push(stable_ranges(&mut client, topic).await?);
     }
+
     let total = ranges.iter().map(scan::offsets).fold(0, u64::saturating_add);
     let progress = if has_terminal { Progress::hidden() } else { Progress::count("exporting", total) };
     let mut writer = Writer::begin(output, &head, now_ms())?;
@@ -104,6 +104,7 @@ async fn export(args: &Args, output: Output, has_terminal: bool) -> Result<(), F
     }
     let records = writer.finish()?;
     drop(progress);
+
     let groups = head.groups.iter().map(|group| &group.name).collect::<BTreeSet<_>>().len();
     eprintln!("ottla: exported: topics {}, records {records}, groups {groups}", head.topics.len());
     Ok(())
@@ -127,25 +128,25 @@ async fn describe(client: &mut Client, name: &str, topic: &MetadataResponseTopic
             inherited.insert(name.to_owned(), value.to_string());
         }
     }
-    // A partition that is being moved has more replicas for a while.
+    // Use the minimum, because a partition temporarily has extra replicas during a reassignment.
     let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(1);
     Ok(Topic {
         name: name.to_owned(),
-        partitions: i32::try_from(topic.partitions.len()).expect("a count of the protocol"),
+        partitions: i32::try_from(topic.partitions.len()).expect("protocol array lengths fit in an i32"),
         replication_factor: i16::try_from(replicas.max(1)).unwrap_or(i16::MAX),
         configs,
         inherited,
     })
 }
 
-/// Returns the offsets that groups have in these topics.
+/// Returns the committed offsets of all groups for these topics.
 async fn groups(client: &mut Client, topics: &[Topic]) -> Result<Vec<Group>, Failure> {
     let partitions: BTreeMap<&str, i32> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect();
     let listed = patiently(client, async |client| Ok(all_groups(client).await?)).await?;
     let mut groups = Vec::new();
     for name in listed.iter().map(|group| group.group_id.to_string()).collect::<BTreeSet<_>>() {
         let committed = patiently(client, async |client| match commits(client, &name).await {
-            // The group has just been deleted, or is of a type that has no such offsets.
+            // The group was just deleted, or its type does not have committed offsets.
             Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(BTreeMap::new()),
             other => Ok(other?),
         });
@@ -160,13 +161,13 @@ async fn groups(client: &mut Client, topics: &[Topic]) -> Result<Vec<Group>, Fai
     Ok(groups)
 }
 
-/// Returns the offsets to export, and warns of records that wait behind an open transaction.
+/// Returns the offset ranges to export, and warns if an open transaction excludes records from the export.
 async fn stable_ranges(client: &mut Client, topic: &Topic) -> Result<Ranges, Failure> {
     let name = &topic.name;
     let all = scan::ranges(client, name, false).await?;
     let stable = scan::ranges(client, name, true).await?;
     if stable.len() != usize::try_from(topic.partitions).unwrap_or(0) {
-        let problem = "partitions were added meanwhile: try again".to_owned();
+        let problem = "partitions were added during the export: try again".to_owned();
         return Err(Failure::Data { what: format!("topic {name}"), problem });
     }
     for (partition, range) in stable.iter().filter(|(index, it)| all.get(index).is_some_and(|all| all.end > it.end)) {
@@ -187,11 +188,10 @@ async fn copy(
     let compacts = policy.is_some_and(|policy| policy.contains("compact"));
     let mut write = |partition: i32, batch: &BatchHeader, record: Record| {
         let place = Place { topic: &topic.name, partition, leader_epoch: batch.leader_epoch };
-        writer.record(place, batch.compression().expect("the batch has been unpacked"), &record)
+        writer.record(place, batch.compression().expect("the batch was already decompressed"), &record)
     };
     let mut scan = Scan::new(found, progress);
-    // Compaction may have removed a key's value for a newer one behind the end. Without that one the key would be
-    // lost, so the export goes on until it has read a piece without gaps.
+    // Compaction may have removed a key's value in favor of a newer one beyond the end offset. To avoid losing that key, keep extending the range until a pass finds no offset gaps.
     while scan.read(client, ranges.clone(), &mut write).await? && compacts {
         let now = scan::ranges(client, &topic.name, true).await?;
         for (partition, range) in &mut ranges {

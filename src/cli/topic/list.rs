@@ -9,10 +9,10 @@ use crate::protocol::messages::metadata::MetadataResponseTopic;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  ottla topic list\n  ottla topic list --internal --format json")]
 pub struct Args {
-    /// The cluster's own topics too.
+    /// Include internal topics.
     #[arg(short, long)]
     internal: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     print_table(["TOPIC", "PARTITIONS", "REPLICAS"], &topics.iter().map(row).collect::<Vec<_>>())
 }
 
-/// The most replicas that a partition of the topic has.
+/// Returns the highest replica count among the topic's partitions.
 pub(super) fn replicas(topic: &MetadataResponseTopic) -> usize {
     topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! `ottla topic ...`: topics, their partitions and configurations.
+//! `ottla topic ...`: manages topics, their partitions and their configs.
 
 mod add_partitions;
 mod alter;
@@ -23,10 +23,10 @@ use clap::Subcommand;
 use super::connect;
 use super::exit::Exit;
 
-/// Create, look at, change, delete, export and import topics.
+/// Manage topics.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit codes: 0 done, 1 refused, 2 wrong arguments, 3 no broker answered, 4 no such topic or partition."
+    after_help = "Exit codes: 0 success, 1 rejected, 2 invalid arguments, 3 no broker responded, 4 no such topic or partition."
 )]
 pub struct Args {
     #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! What became of each of several topics or partitions, and the command's error.
+//! Combines per-topic or per-partition results into the result of a command.
 
 use crate::cli::client::ClientError;
 use crate::cli::connect::Failure;
@@ -16,7 +16,7 @@ impl Outcome {
         Self { what: what.to_owned(), code, message: message.map(ToOwned::to_owned) }
     }
 
-    /// The broker's message, or else the meaning of its error code.
+    /// Returns the broker's error message, or the description of the error code if there is no message.
     fn reason(&self) -> &str {
         match self.message.as_deref() {
             Some(message) if !message.is_empty() => message,
@@ -25,7 +25,7 @@ impl Outcome {
     }
 }
 
-/// Fails if any outcome is an error. A single outcome's error is returned; of several, each is printed to stderr.
+/// Fails if any outcome is an error. With a single outcome, its error is returned. With several, each error is printed to stderr.
 pub(in crate::cli) fn check(verb: &str, outcomes: &[Outcome]) -> Result<(), Failure> {
     let failed: Vec<&Outcome> = outcomes.iter().filter(|outcome| outcome.code.is_error()).collect();
     let refused = |outcome: &Outcome| ClientError::Refused {

@@ -1,11 +1,11 @@
-//! Repeats a step of long work while brokers restart and leaders move.
+//! Retries a step of a long-running operation across broker restarts and leader changes.
 
 use tokio::time::{Instant, sleep};
 
 use crate::cli::client::{Client, RETRY_PAUSE};
 use crate::cli::connect::Failure;
 
-/// Retries errors that may pass, until the client's timeout. The step must be safe to repeat.
+/// Runs `step`, retrying retriable errors until the client's timeout expires. The step must be idempotent.
 pub(super) async fn patiently<T>(
     client: &mut Client,
     mut step: impl AsyncFnMut(&mut Client) -> Result<T, Failure>,
@@ -20,7 +20,7 @@ pub(super) async fn patiently<T>(
             return Err(error.into());
         }
         sleep(RETRY_PAUSE).await;
-        // This learns which brokers are there now. If it fails, so does the step, which says why.
+        // Refresh the broker list. Errors are ignored because the next attempt fails too and reports the cause.
         let _ = client.metadata(Some(&[]), false).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a topic's committed records, each partition up to an offset that is fixed beforehand.
+//! Reads a topic's committed records, up to a predetermined end offset in each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,21 +18,22 @@ use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::protocol::record::{Record, read_records};
 use crate::protocol::value::Records;
 
-/// The most bytes that a broker returns, of all partitions and of one; a larger batch still comes whole.
+/// The maximum size of a fetch response. A larger batch is still returned in full.
 const FETCH_BYTES: i32 = 16 << 20;
+/// The maximum number of bytes fetched from one partition. A larger batch is still returned in full.
 const PARTITION_BYTES: i32 = 1 << 20;
-/// What the records of one batch may take when decompressed.
+/// The maximum decompressed size of one batch.
 const BATCH_MAX_BYTES: usize = 256 << 20;
 
-/// Offsets, by partition.
+/// An offset range for each partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 
-/// Takes each record with its partition and its batch, in the order of the partition.
+/// A callback that receives each record with its partition and batch header, in offset order within a partition.
 pub(super) trait Take: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure> {}
 
 impl<F: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure>> Take for F {}
 
-/// Returns the offsets that each partition has now: up to its oldest open transaction, or else all.
+/// Returns the current offset range of each partition. The range ends at the last stable offset if `is_stable` is set, and at the high watermark otherwise.
 pub(super) async fn ranges(client: &mut Client, name: &str, is_stable: bool) -> Result<Ranges, Failure> {
     client.set_reads_committed(is_stable);
     let found = patiently(client, async |client| {
@@ -47,7 +48,7 @@ pub(super) async fn ranges(client: &mut Client, name: &str, is_stable: bool) -> 
     found
 }
 
-/// How many offsets the ranges have.
+/// Returns the total number of offsets in the ranges.
 pub(super) fn offsets(ranges: &Ranges) -> u64 {
     ranges.values().map(|range| distance(range.start, range.end)).fold(0, u64::saturating_add)
 }
@@ -61,21 +62,21 @@ pub(super) struct Scan<'a> {
     topic: MetadataResponseTopic,
     progress: &'a Progress,
     left: Ranges,
-    /// The partitions of which something has been read.
+    /// The partitions from which at least one batch has been read.
     begun: BTreeSet<i32>,
     has_gaps: bool,
     advanced_at: Instant,
 }
 
 impl<'a> Scan<'a> {
-    /// `progress` advances by one for each offset.
+    /// Creates a scan of `topic` that advances `progress` by one for each offset.
     pub(super) fn new(topic: MetadataResponseTopic, progress: &'a Progress) -> Self {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
         let (left, begun) = (Ranges::new(), BTreeSet::new());
         Self { name, topic, progress, left, begun, has_gaps: false, advanced_at: Instant::now() }
     }
 
-    /// Reads these offsets. Returns whether compaction has removed any of them.
+    /// Reads the given offset ranges. Returns whether compaction has removed any offsets in them.
     pub(super) async fn read(
         &mut self,
         client: &mut Client,
@@ -92,18 +93,19 @@ impl<'a> Scan<'a> {
             let before = self.advanced_at;
             let trouble = match self.fetch(client, take).await {
                 Ok(()) if self.advanced_at != before => continue,
-                Ok(()) => self.damaged(partition, &format!("the broker returns nothing at offset {next}")),
+                Ok(()) => self.damaged(partition, &format!("the broker returns no records at offset {next}")),
                 Err(Failure::Client(error)) if error.is_retriable() => error.into(),
                 Err(failure) => return Err(failure),
             };
-            // Twice the timeout, so that a request that has timed out is tried again.
+
+            // Allow twice the timeout, so that a request that timed out is retried.
             if self.advanced_at.elapsed() >= 2 * client.timeout() {
                 return Err(trouble);
             }
             sleep(RETRY_PAUSE).await;
             let topic = client.topic(&self.name, false).await?;
             if topic.topic_id != self.topic.topic_id {
-                return Err(self.damaged(partition, &"the topic was deleted and created again meanwhile"));
+                return Err(self.damaged(partition, &"the topic was deleted and re-created while it was being read"));
             }
             self.topic = topic;
         }
@@ -122,9 +124,9 @@ impl<'a> Scan<'a> {
                 let Some(range) = self.left.get(&index).cloned() else { continue };
                 let next = match data.error_code {
                     ErrorCode::OFFSET_OUT_OF_RANGE => self.new_start(client, index, range.start).await?,
-                    // Kafka's clients retry this error. That would never end, since the damage stays.
+                    // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's disk, so retrying would never end.
                     ErrorCode::CORRUPT_MESSAGE => {
-                        return Err(self.damaged(index, &format!("the broker's copy is damaged at {}", range.start)));
+                        return Err(self.damaged(index, &format!("the broker's log is corrupt at offset {}", range.start)));
                     }
                     code => {
                         ClientError::check(&format!("Fetch of partition {index} of topic {}", self.name), code, None)?;
@@ -147,7 +149,7 @@ impl<'a> Scan<'a> {
         FetchRequest { max_wait_ms: 100, isolation_level: 1, min_bytes: 1, ..request }
     }
 
-    /// Returns where a partition begins after retention has moved on. Once it is begun, that would leave a hole.
+    /// Returns the partition's new log start offset after retention has deleted `wanted`. Fails if part of the partition was already read, because skipping ahead would leave a gap.
     async fn new_start(&self, client: &mut Client, index: i32, wanted: i64) -> Result<i64, Failure> {
         let start = client.list_offsets(&self.topic, &[index], OffsetSpec::Start).await?[&index].offset;
         if self.begun.contains(&index) || start <= wanted {
@@ -156,11 +158,11 @@ impl<'a> Scan<'a> {
         }
         let (name, last) = (&self.name, start.min(self.left[&index].end) - 1);
         let gone = format!("offsets {wanted} to {last} of partition {index} of topic {name}");
-        self.progress.note(&format!("{gone} were deleted before they were read, and are left out"));
+        self.progress.note(&format!("{gone} were deleted before they were read, and are skipped"));
         Ok(start)
     }
 
-    /// Hands out the records of an answer. Returns the offset behind them.
+    /// Passes the fetched records of one partition to `take`, and returns the next offset to fetch.
     fn hand_out(&mut self, data: PartitionData, range: &Range<i64>, take: &mut impl Take) -> Result<i64, Failure> {
         let index = data.partition_index;
         let mut aborted = Aborted::new(data.aborted_transactions.unwrap_or_default());

@@ -13,24 +13,24 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::DeleteRecordsRequest;
 use crate::protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 
-/// Delete the records of a topic that are older than an offset.
+/// Delete the records of a topic before an offset.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Positions:\n  1000                    that offset\n  end                     everything there is\n  \
-@1700000000000          the first record of that time (milliseconds) or later\n  -100                    all but the last 100\n\n\
+    after_help = "Positions:\n  1000                    that offset\n  end                     all records\n  \
+    @1700000000000          the first record at or after that time (milliseconds)\n  -100                    all but the last 100\n\n\
 Examples:\n  ottla topic trim orders --before 1000 --partitions 0\n  ottla topic trim orders --before end"
 )]
 pub struct Args {
     /// The topic.
     #[arg(value_parser = value::topic)]
     topic: String,
-    /// What lies before this position is deleted.
+    /// Delete all records before this position.
     #[arg(long, visible_alias = "offset", value_name = "POSITION", allow_hyphen_values = true)]
     before: Position,
-    /// Only these partitions; left out, all.
+    /// Trim only these partitions (default: all partitions).
     #[arg(short, long, value_delimiter = ',', value_name = "N,...", value_parser = value::number(0, i32::MAX))]
     partitions: Vec<i32>,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     #[command(flatten)]
@@ -45,6 +45,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         false => args.partitions.clone(),
     };
     let offsets = args.before.resolve(&mut client, &topic, &partitions).await?;
+
     let mut results: BTreeMap<i32, (ErrorCode, i64)> = BTreeMap::new();
     for (leader, partitions) in group_by_leader(&topic, &partitions)? {
         let wanted = |index: i32| DeleteRecordsPartition { partition_index: index, offset: offsets[&index] };
@@ -59,6 +60,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         let found = response.topics.iter().flat_map(|topic| &topic.partitions);
         results.extend(found.map(|p| (p.partition_index, (p.error_code, p.low_watermark))));
     }
+
     if args.format == Format::Json {
         let partition = |(index, (code, start)): (&i32, &(ErrorCode, i64))| json!({"partition": index, "log_start_offset": start, "error": code.is_error().then(|| code.name())});
         print_json(&json!({"topic": args.topic, "partitions": results.iter().map(partition).collect::<Vec<_>>()}))?;
@@ -69,6 +71,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             print_table(["PARTITION", "LOG-START"], &rows)?;
         }
     }
+
     let outcome = |(index, (code, _)): (&i32, &(ErrorCode, i64))| {
         Outcome::new(&format!("{} partition {index}", args.topic), *code, None)
     };

@@ -1,15 +1,15 @@
-//! The lines of an export that are no records, and the checksum over all lines.
+//! The metadata lines of an export file, and the running checksum over all its lines.
 
 use std::collections::BTreeMap;
 
 use crc_fast::{CrcAlgorithm, Digest};
 use serde::{Deserialize, Serialize};
 
-/// The version of the format. It rises with every change that an older reader would refuse or misread.
+/// The export format version. Increment it for any change that an older reader would reject or misread.
 pub(super) const VERSION: u32 = 1;
-/// How each line begins that is no record.
+/// The prefix of every metadata (non-record) line.
 pub(super) const MARK: &[u8] = br#"{"ottla":"#;
-/// A record's bytes may each take an escape of six.
+/// The maximum line length. JSON escaping can expand each byte of a record to six bytes.
 pub(super) const LINE_MAX_BYTES: usize = 1 << 30;
 
 pub(in crate::cli::topic) type Configs = BTreeMap<String, String>;
@@ -17,29 +17,29 @@ pub(in crate::cli::topic) type Configs = BTreeMap<String, String>;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "ottla", rename_all = "lowercase", deny_unknown_fields)]
 pub(super) enum Line {
-    /// The first line.
+    /// The first line of an export.
     Export {
         version: u32,
         timestamp: i64,
     },
     Topic(Topic),
     Group(Group),
-    /// The codec of the batches that the following records were in.
+    /// The compression codec of the batches that the following records came from.
     Codec {
         name: String,
     },
-    /// The checksum of all lines before. The first one ends the head.
+    /// The checksum of all preceding lines. The first `Check` line ends the header.
     Check {
         crc: String,
     },
-    /// The last line, with the same checksum.
+    /// The last line of an export, with the record count and the checksum of all preceding lines.
     End {
         records: u64,
         crc: String,
     },
 }
 
-/// All that stands before the records.
+/// The header of an export: the topics and group offsets that precede the records.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::cli::topic) struct Head {
     pub(in crate::cli::topic) topics: Vec<Topic>,
@@ -52,9 +52,9 @@ pub(in crate::cli::topic) struct Topic {
     pub(in crate::cli::topic) name: String,
     pub(in crate::cli::topic) partitions: i32,
     pub(in crate::cli::topic) replication_factor: i16,
-    /// Those that were set on the topic.
+    /// The config overrides that were set on the topic.
     pub(in crate::cli::topic) configs: Configs,
-    /// The defaults of its cluster that decide which records it keeps.
+    /// The source cluster's defaults for the configs that determine which records the topic keeps.
     pub(in crate::cli::topic) inherited: Configs,
 }
 
@@ -75,7 +75,7 @@ pub(in crate::cli::topic) struct GroupOffset {
     pub(in crate::cli::topic) metadata: String,
 }
 
-/// CRC-64/NVME of lines, each ended by a line feed alone: a copy that has got other line ends stays valid.
+/// A CRC-64/NVME checksum over lines. Line endings are normalized to LF, so that a copy with converted line endings stays valid.
 pub(super) struct Checksum(Box<Digest>);
 
 impl Checksum {
@@ -83,7 +83,7 @@ impl Checksum {
         Self(Box::new(Digest::new(CrcAlgorithm::Crc64Nvme)))
     }
 
-    /// Adds a line that comes without its end.
+    /// Adds a line, which must not include its line ending.
     pub(super) fn add(&mut self, line: &[u8]) {
         self.0.update(line);
         self.0.update(b"\n");

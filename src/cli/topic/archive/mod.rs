@@ -1,4 +1,4 @@
-//! The file that `ottla topic export` writes and `ottla topic import` reads. `docs/data.md` describes it.
+//! The file format that `ottla topic export` writes and `ottla topic import` reads. See `docs/data.md`.
 
 mod lines;
 mod output;

@@ -1,4 +1,4 @@
-//! Where an export goes. A file gets its name only when it is whole and synced, so a failure keeps the last export.
+//! The destination of an export. A file is renamed into place only when it is complete and synced, so a failure preserves the previous export.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -28,13 +28,13 @@ impl Write for Sink {
         }
     }
 
-    /// Does nothing: [`Output::finish`] ends the encoders.
+    /// Does nothing, because [`Output::finish`] flushes and finishes the encoders.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// A file under another name, which is removed unless it has been renamed.
+/// A temporary file that is removed on drop unless it has been renamed to its destination.
 struct Partial {
     path: PathBuf,
     destination: PathBuf,
@@ -47,7 +47,7 @@ impl Drop for Partial {
 }
 
 pub(in crate::cli::topic) struct Output {
-    /// `None` for standard output.
+    /// The file name, or `None` for standard output.
     name: Option<String>,
     sink: BufWriter<Sink>,
     partial: Option<Partial>,
@@ -61,7 +61,7 @@ impl Output {
         Ok(Self { name, sink: BufWriter::with_capacity(BUFFER_BYTES, sink), partial })
     }
 
-    /// Whether a file would be left behind if the process ended now.
+    /// Returns whether a temporary file would be left behind if the process exited now.
     pub(in crate::cli::topic) fn needs_cleanup(&self) -> bool {
         self.partial.is_some()
     }
@@ -89,13 +89,13 @@ impl Output {
 
 fn open(path: Option<&Path>) -> io::Result<(Sink, Option<Partial>)> {
     let Some(path) = path else { return Ok((Sink::Plain(io::stdout().as_fd().try_clone_to_owned()?.into()), None)) };
-    // A rename would replace a device or a named pipe.
+    // Write directly to a device or named pipe, because a rename would replace it.
     let (file, partial) = if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
         (File::options().write(true).open(path)?, None)
     } else {
         let destination = path.canonicalize().or_else(|_| std::path::absolute(path))?;
         let beside = destination.with_added_extension(format!("{:08x}.partial", rand::random::<u32>()));
-        // The broker shows these records only to clients with the right.
+        // Make the file private, because the broker serves these records only to authorized clients.
         let file = File::options().write(true).create_new(true).mode(0o600).open(&beside)?;
         (file, Some(Partial { path: beside, destination }))
     };

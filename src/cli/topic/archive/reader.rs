@@ -1,5 +1,4 @@
-//! Reads an export, and finds out whether it is cut short or changed. A record is known to be sound only at the next
-//! checksum, so a caller reads to the end before it acts on any.
+//! Reads an export and detects truncation or modification. A record is verified only by the next checksum, so callers must read the whole file before acting on any record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -16,11 +15,11 @@ use crate::protocol::record::Record;
 
 const FIRST_LINE_MAX_BYTES: usize = 4 << 10;
 const NO_EXPORT: &str =
-    "this is no file of `ottla topic export`; `ottla produce --json` takes what `ottla consume --format json` prints";
+    "not a file written by `ottla topic export`; use `ottla produce --json` for the output of `ottla consume --format json`";
 
-/// A record, and where it was.
+/// An exported record with its source topic, partition and compression codec.
 pub(in crate::cli::topic) struct Entry {
-    /// The topic's place in [`Head::topics`].
+    /// The topic's index in [`Head::topics`].
     pub(in crate::cli::topic) topic: usize,
     pub(in crate::cli::topic) partition: i32,
     pub(in crate::cli::topic) codec: Compression,
@@ -31,26 +30,28 @@ pub(in crate::cli::topic) struct Reader {
     pub(in crate::cli::topic) head: Head,
     name: String,
     text: Decoded<Box<dyn Read>>,
-    /// The last line, and its number.
+    /// The most recently read line.
     line: Vec<u8>,
+    /// The line number of `line`.
     number: u64,
     checksum: Checksum,
-    /// The last line that a checksum has confirmed.
+    /// The number of the last line that a checksum has verified.
     confirmed: u64,
     codec: Compression,
     records: u64,
-    /// The topic of the last record, and the last offset in each of its partitions.
+    /// The topic index of the most recent record.
     topic: usize,
+    /// The last offset seen in each partition of the current topic.
     offsets: BTreeMap<i32, i64>,
 }
 
 impl Reader {
-    /// Reads the head, and checks it.
+    /// Opens an export, and reads and validates its header.
     pub(super) fn open(name: &str, input: Box<dyn Read>) -> Result<Self, Failure> {
         let mut reader = Self {
             head: Head::default(),
             name: name.to_owned(),
-            text: Decoded::new(input, None, "the file is damaged"),
+            text: Decoded::new(input, None, "the file is corrupt"),
             line: Vec::new(),
             number: 1,
             checksum: Checksum::new(),
@@ -65,27 +66,28 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Returns the next record; `None` once, after an end that confirms all. Topics come in the order of the head.
+    /// Returns the next record, or `None` after the end line has verified the whole file. Do not call it again after `None`. Topics appear in header order.
     pub(in crate::cli::topic) fn next(&mut self) -> Result<Option<Entry>, Failure> {
         self.read_entry().map_err(|problem| Failure::Data { what: self.name.clone(), problem })
     }
 
     fn read_version(&mut self) -> Result<(), String> {
-        /// What all versions have in their first line.
+        /// The fields of the first line that all format versions share.
         #[derive(Deserialize)]
         struct First {
             ottla: String,
             version: u32,
         }
+
         if self.text.peek()?.is_none() {
-            return Err("it is empty".to_owned());
+            return Err("the file is empty".to_owned());
         }
         self.text.read_line(&mut self.line, FIRST_LINE_MAX_BYTES).map_err(|_| NO_EXPORT)?;
         let first = serde_json::from_slice::<First>(&self.line).ok().filter(|first| first.ottla == "export");
         match first.map(|first| first.version) {
             Some(VERSION) => Ok(()),
-            Some(other) => Err(format!("its format has version {other}, and this ottla reads {VERSION}: upgrade it")),
-            None if self.line.starts_with(MARK) => Err(self.damaged("this is not how an export begins")),
+            Some(other) => Err(format!("the file has format version {other}, but this ottla supports version {VERSION}: upgrade ottla")),
+            None if self.line.starts_with(MARK) => Err(self.damaged("invalid first line")),
             None => Err(NO_EXPORT.to_owned()),
         }
     }
@@ -96,23 +98,25 @@ impl Reader {
                 Some(Line::Topic(topic)) => self.head.topics.push(topic),
                 Some(Line::Group(group)) => self.head.groups.push(group),
                 Some(Line::Check { crc }) => break self.confirm(&crc)?,
-                _ => return Err(self.damaged("a topic, a group or a checksum is wanted")),
+                _ => return Err(self.damaged("expected a topic, a group or a checksum")),
             }
         }
+
         let mut partitions = BTreeMap::new();
         for topic in &self.head.topics {
             let is_named = value::topic(&topic.name).is_ok_and(|name| name == topic.name);
             let is_new = partitions.insert(&topic.name, topic.partitions).is_none();
             if !is_named || !is_new || topic.partitions < 1 || topic.replication_factor < 1 {
-                return Err(format!("there can be no such topic as its `{}`", value::shown(&topic.name)));
+                return Err(format!("the header has an invalid or duplicate topic `{}`", value::shown(&topic.name)));
             }
         }
+
         let mut seen = BTreeSet::new();
         for group in &self.head.groups {
             let all = 0..partitions.get(&group.topic).copied().unwrap_or(0);
             let fits = group.offsets.iter().all(|it| all.contains(&it.partition) && it.offset >= 0);
             if !fits || !seen.insert((&group.name, &group.topic)) {
-                return Err(format!("the offsets of group {} do not fit its topics", value::shown(&group.name)));
+                return Err(format!("the offsets of group {} do not match the exported topics", value::shown(&group.name)));
             }
         }
         Ok(())
@@ -127,7 +131,7 @@ impl Reader {
                     return entry.map(Some).map_err(|problem| self.damaged(&problem));
                 }
                 Some(Line::Codec { name }) => {
-                    self.codec = Compression::from_name(&name).ok_or_else(|| self.damaged("there is no such codec"))?;
+                    self.codec = Compression::from_name(&name).ok_or_else(|| self.damaged("unknown codec"))?;
                 }
                 Some(Line::Check { crc }) => self.confirm(&crc)?,
                 Some(Line::End { records, crc }) => {
@@ -137,18 +141,18 @@ impl Reader {
                     }
                     return self.read_rest().map(|()| None);
                 }
-                Some(_) => return Err(self.damaged("a record is wanted")),
+                Some(_) => return Err(self.damaged("expected a record")),
             }
         }
     }
 
-    /// Reads the next line. Returns `None` if it is a record.
+    /// Reads the next line and parses it as a metadata line. Returns `None` if it is a record.
     fn read_line(&mut self) -> Result<Option<Line>, String> {
-        // A line is added only now, because a checksum does not cover its own line.
+        // Add the previous line to the checksum only now, because a checksum does not cover its own line.
         self.checksum.add(without_end(&self.line));
         self.line.clear();
         if !self.text.read_line(&mut self.line, LINE_MAX_BYTES)? {
-            return Err(format!("it is cut short: it ends after line {}, without an export's last line", self.number));
+            return Err(format!("the file is truncated: it ends after line {}, without an end line", self.number));
         }
         self.number += 1;
         if !self.line.starts_with(MARK) {
@@ -160,7 +164,7 @@ impl Reader {
     fn read_rest(&mut self) -> Result<(), String> {
         while let Some(byte) = self.text.peek()? {
             if !byte.is_ascii_whitespace() {
-                return Err(format!("line {}: more follows the export's last line", self.text.line()));
+                return Err(format!("line {}: unexpected data after the export's last line", self.text.line()));
             }
             self.text.consume(1);
         }
@@ -170,7 +174,7 @@ impl Reader {
     fn confirm(&mut self, crc: &str) -> Result<(), String> {
         if crc != self.checksum.text() {
             let (from, to) = (self.confirmed + 1, self.number);
-            return Err(format!("it is damaged or edited in lines {from} to {to}: the checksum does not match"));
+            return Err(format!("the file is corrupt or was edited in lines {from} to {to}: the checksum does not match"));
         }
         self.confirmed = self.number - 1;
         Ok(())
@@ -178,11 +182,11 @@ impl Reader {
 
     fn place(&mut self, given: Given) -> Result<Entry, &'static str> {
         let Given { topic: Some(name), partition: Some(partition), offset: Some(offset), .. } = &given else {
-            return Err("the record has no place");
+            return Err("the record has no topic, partition or offset");
         };
         let (partition, offset) = (*partition, *offset);
         let ahead = self.head.topics.iter().skip(self.topic).position(|topic| topic.name == *name);
-        let ahead = ahead.ok_or("the record's topic does not belong here")?;
+        let ahead = ahead.ok_or("the record's topic is unknown or out of order")?;
         if ahead > 0 {
             self.topic += ahead;
             self.offsets.clear();
@@ -193,6 +197,7 @@ impl Reader {
         if self.offsets.insert(partition, offset).is_some_and(|before| before >= offset) {
             return Err("the offsets are out of order");
         }
+
         self.records += 1;
         let timestamp = given.timestamp.ok_or("the record has no timestamp")?;
         let record = Record { offset, timestamp, key: given.key, value: given.value, headers: given.headers };
@@ -201,8 +206,8 @@ impl Reader {
 
     fn damaged(&self, problem: &str) -> String {
         match without_end(&self.line).len() == self.line.len() {
-            true => format!("it is cut short: it ends inside line {}", self.number),
-            false => format!("it is damaged or edited in line {}: {problem}", self.number),
+            true => format!("the file is truncated: it ends inside line {}", self.number),
+            false => format!("the file is corrupt or was edited in line {}: {problem}", self.number),
         }
     }
 }

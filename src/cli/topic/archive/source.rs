@@ -1,4 +1,4 @@
-//! Where an import comes from. It is read more than once, so what comes through a pipe is stored first.
+//! The input of an import. It is read more than once, so piped input is first copied to a temporary file.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Seek};
@@ -22,7 +22,7 @@ pub(in crate::cli::topic) struct Source {
 }
 
 impl Source {
-    /// `-` is standard input.
+    /// Opens the file at `path`, or standard input if `path` is `-`.
     pub(in crate::cli::topic) fn open(path: &Path) -> Result<Self, Failure> {
         let (name, file) = match path == Path::new("-") {
             true => ("standard input".to_owned(), stdin()),
@@ -34,12 +34,12 @@ impl Source {
         }
     }
 
-    /// A line that shows how much of the file is read.
+    /// Returns a progress indicator for reading the file.
     pub(in crate::cli::topic) fn progress(&self, what: &str) -> Progress {
         Progress::bytes(what, Some(self.file.bytes()))
     }
 
-    /// Reads from the beginning. The caller has dropped the reader before this one.
+    /// Returns a reader positioned at the start of the file. The caller must have dropped any previous reader.
     pub(in crate::cli::topic) fn read(&self, progress: &Progress) -> Result<Reader, Failure> {
         let unpacked = || -> io::Result<Box<dyn Read>> {
             let mut input = BufReader::new(progress.reading(self.file.rewound()?));
@@ -55,17 +55,17 @@ impl Source {
         Reader::open(&self.name, input)
     }
 
-    /// As [`Source::read`], for a caller that relies on the head that it has read before.
+    /// Calls [`Source::read`], and fails if the file's header no longer equals `head`.
     pub(in crate::cli::topic) fn read_again(&self, head: &Head, progress: &Progress) -> Result<Reader, Failure> {
-        let changed = || Failure::Data { what: self.name.clone(), problem: "it has changed meanwhile".to_owned() };
+        let changed = || Failure::Data { what: self.name.clone(), problem: "the file changed during the import".to_owned() };
         Some(self.read(progress)?).filter(|reader| reader.head == *head).ok_or_else(changed)
     }
 }
 
-/// Copies a pipe to a file that has no name, and so goes away with the process.
+/// Copies a pipe to an unlinked temporary file, which is freed when the process exits.
 fn stored(pipe: File) -> io::Result<InputFile> {
     if pipe.is_terminal() || pipe.metadata()?.is_dir() {
-        return Err(io::Error::other("a file or a pipe is wanted"));
+        return Err(io::Error::other("expected a file or a pipe"));
     }
     let directory = std::env::temp_dir();
     let path = directory.join(format!("ottla-import-{}", uuid::Uuid::new_v4()));
@@ -74,9 +74,9 @@ fn stored(pipe: File) -> io::Result<InputFile> {
         fs::remove_file(&path)?;
         io::copy(&mut &pipe, &mut file)?;
         file.rewind()?;
-        InputFile::of(&file)?.ok_or_else(|| io::Error::other("no regular file"))
+        InputFile::of(&file)?.ok_or_else(|| io::Error::other("not a regular file"))
     };
     store().map_err(|error| {
-        io::Error::other(format!("storing it in {}: {error}; TMPDIR names another directory", directory.display()))
+        io::Error::other(format!("failed to buffer the input in {}: {error}; set TMPDIR to use another directory", directory.display()))
     })
 }

@@ -1,4 +1,4 @@
-//! Writes an export: the head, the records with checksums between them, and the end.
+//! Writes an export: the header, the records with periodic checksums, and the end line.
 
 use super::lines::{Checksum, Head, LINE_MAX_BYTES, Line, VERSION};
 use super::output::Output;
@@ -7,7 +7,7 @@ use crate::cli::record_json::{self, Place};
 use crate::protocol::compression::Compression;
 use crate::protocol::record::Record;
 
-/// A checksum follows so many records, which lets a reader say where damage is.
+/// The number of records between checksums. Periodic checksums let a reader locate corruption.
 const RECORDS_A_CHECK: u64 = 1000;
 
 pub(in crate::cli::topic) struct Writer {
@@ -38,10 +38,10 @@ impl Writer {
         if std::mem::replace(&mut self.codec, codec) != codec {
             self.own(&Line::Codec { name: codec.name().to_owned() })?;
         }
-        record_json::print(&mut self.line, place, record).expect("memory takes every write");
+        record_json::print(&mut self.line, place, record).expect("writing to a Vec cannot fail");
         if self.line.len() >= LINE_MAX_BYTES {
             let what = format!("offset {} in partition {} of topic {}", record.offset, place.partition, place.topic);
-            return Err(Failure::Data { what, problem: format!("as JSON it has more than {LINE_MAX_BYTES} bytes") });
+            return Err(Failure::Data { what, problem: format!("the record exceeds {LINE_MAX_BYTES} bytes as JSON") });
         }
         self.put()?;
         self.records += 1;
@@ -51,7 +51,7 @@ impl Writer {
         }
     }
 
-    /// Returns the number of records.
+    /// Writes the end line, finishes the output, and returns the number of records written.
     pub(in crate::cli::topic) fn finish(mut self) -> Result<u64, Failure> {
         self.own(&Line::End { records: self.records, crc: self.checksum.text() })?;
         self.output.finish()?;
@@ -59,7 +59,7 @@ impl Writer {
     }
 
     fn own(&mut self, line: &Line) -> Result<(), Failure> {
-        serde_json::to_writer(&mut self.line, line).expect("memory takes every write");
+        serde_json::to_writer(&mut self.line, line).expect("writing to a Vec cannot fail");
         self.line.push(b'\n');
         self.put()
     }

@@ -1,4 +1,4 @@
-//! The steps of an import: all that can refuse it comes first, then each topic is written, compared and finished.
+//! Runs an import: all validation comes first, then each topic is written, verified and given its final configs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::cli::progress::Progress;
 use crate::cli::stop::Stop;
 use crate::cli::topic::archive::{Entry, Group, GroupOffset, Head, Reader, Source};
 
-/// While records are passed over, signals are looked at after so many.
+/// The number of records between yields to the runtime, so that signals are handled while records are being skipped.
 const RECORDS_A_TURN: u64 = 4096;
 
-/// For each of the chosen topics, in their order.
+/// The target and config plan of each selected topic, in export order.
 type Plans = Vec<(Target, Plan)>;
 
 pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
@@ -34,6 +34,7 @@ pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
         contents::read(&source, &head, &mut chosen)?;
         return report(args, &chosen);
     }
+
     let mut client = args.connect.client().await?;
     let plans = Box::pin(prepare(&mut client, args, (&source, &head), &mut chosen)).await?;
     if !args.dry_run {
@@ -45,8 +46,8 @@ pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
         };
         if imported.is_err() {
             eprintln!(
-                "ottla: the import is not complete: run the same command with --resume, or delete its topics. Until \
-                 then, they may have the configs of an import, with no retention"
+                "ottla: the import is not complete: run the same command with --resume, or delete the imported topics. Until \
+                 then, they may keep their temporary import configs, with retention disabled"
             );
         }
         imported?;
@@ -57,8 +58,9 @@ pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
 fn choose(args: &Args, head: &Head) -> Result<Chosen, Failure> {
     let names: Vec<&str> = head.topics.iter().map(|topic| topic.name.as_str()).collect();
     if let Some(missing) = args.topics.iter().find(|name| !names.contains(&name.as_str())) {
-        return Err(Failure::NotFound(format!("the export has no topic {missing}; --check lists what it has")));
+        return Err(Failure::NotFound(format!("the export has no topic {missing}; use --check to list its topics")));
     }
+
     let mut groups: BTreeMap<&str, Vec<Group>> = BTreeMap::new();
     for group in head.groups.iter().filter(|_| !args.no_groups) {
         groups.entry(&group.topic).or_default().push(group.clone());
@@ -72,12 +74,12 @@ fn choose(args: &Args, head: &Head) -> Result<Chosen, Failure> {
         }
     }
     if args.new_name.is_some() && chosen.len() != 1 {
-        return Err(Failure::Usage(format!("--as names one topic, not {}: choose it with --topic", chosen.len())));
+        return Err(Failure::Usage(format!("--as requires one topic, not {}: select it with --topic", chosen.len())));
     }
     Ok(chosen)
 }
 
-/// Looks at the cluster and at the whole export, and changes nothing. The quick looks come first.
+/// Validates the target cluster and the whole export without changing anything. The cheap checks run first.
 async fn prepare(
     client: &mut Client,
     args: &Args,
@@ -87,21 +89,23 @@ async fn prepare(
     let mut targets = Vec::new();
     for contents in chosen.values() {
         let target = Target::look(client, args, contents).await?;
-        // The plan is made again when the sizes of the records are known.
+        // Validate the configs early. The plan is recomputed once the record sizes are known.
         target.plan(client, args, contents).await?;
         targets.push(target);
     }
     groups::check(client, chosen).await?;
+
     for (contents, _) in chosen.values_mut().zip(&targets).filter(|(_, target)| args.resume && target.exists) {
         contents.present = fingerprint::of_topic(client, &contents.name).await?;
     }
     contents::read(source, head, chosen)?;
+
     let mut plans = Plans::new();
     for (contents, target) in chosen.values().zip(targets) {
         if let Some(partition) = first_difference(&contents.present, &contents.beginning) {
             let problem = format!(
-                "what partition {partition} has is not the beginning of the export: delete the topic and import it \
-                 again, or leave it out with --topic"
+                "the records in partition {partition} are not a prefix of the export: delete the topic and import it \
+                 again, or exclude it with --topic"
             );
             return Err(refusal(&contents.name, problem));
         }
@@ -113,7 +117,7 @@ async fn prepare(
     Ok(plans)
 }
 
-/// Records keep their times, so retention would undo the import of an old export within minutes.
+/// Fails if the export contains records older than the topic's retention. Records keep their timestamps, so retention would delete them within minutes.
 fn check_expiry(args: &Args, contents: &Contents, plan: &Plan) -> Result<(), Failure> {
     let (Some(oldest), Some(retention)) = (contents.oldest_timestamp, plan.retention_ms) else { return Ok(()) };
     let age = now_ms().saturating_sub(oldest);
@@ -123,7 +127,7 @@ fn check_expiry(args: &Args, contents: &Contents, plan: &Plan) -> Result<(), Fai
     let [age, kept] = [age, retention].map(|ms| HumanDuration(Duration::from_millis(ms.unsigned_abs())));
     let problem = format!(
         "its oldest record is {age} old, and retention.ms={retention} keeps records for {kept}: \
-         --config retention.ms=-1 keeps them all, --allow-expiry lets the broker delete the old ones"
+         pass --config retention.ms=-1 to keep all records, or --allow-expiry to let the broker delete the old ones"
     );
     Err(refusal(&contents.name, problem))
 }
@@ -147,28 +151,29 @@ async fn import(
         client = batcher.sender.into_client();
     }
     drop((reader, progress));
-    // An earlier run has committed no offset before it had written all. Until then, one is from a consumer that came
-    // too early, and may have begun at the end.
+
+    // An import commits group offsets only after it has written all records. If the earlier run did not get that far, an existing offset comes from a consumer that started too early, possibly at the log end, and must be overwritten.
     let keeps_later = args.resume && chosen.values().all(|it| records(&it.present) == records(&it.whole));
     for contents in chosen.values() {
         let written = fingerprint::of_topic(&mut client, &contents.name).await?;
         if let Some(partition) = first_difference(&written, &contents.whole) {
             let problem = format!(
-                "partition {partition} differs from the export, as when another producer writes to it: stop that, \
+                "partition {partition} differs from the export, possibly because another producer is writing to it: stop that producer, \
                  delete the topic and import it again"
             );
             return Err(refusal(&contents.name, problem));
         }
         groups::commit(&mut client, contents, keeps_later).await?;
     }
-    // Retention and compaction begin only now: after them, an interrupted import could not be resumed.
+
+    // Enable retention and compaction last: once they have removed records, an interrupted import cannot be resumed.
     for (target, plan) in plans {
         target.close(&mut client, plan).await?;
     }
     Ok(())
 }
 
-/// Writes the records of one topic that the cluster lacks. `next` is the record that was read last.
+/// Writes the records of one topic that are not in the cluster yet. `next` holds the record that was read ahead.
 async fn write(
     batcher: &mut Batcher,
     (reader, next): (&mut Reader, &mut Option<Entry>),

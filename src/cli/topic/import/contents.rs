@@ -1,4 +1,4 @@
-//! The first pass over an export: it finds damage, and learns all that must be known before a record is written.
+//! The first pass over an export, which detects corruption and collects everything needed before records are written.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +7,27 @@ use crate::cli::connect::Failure;
 use crate::cli::produce::record_bytes;
 use crate::cli::topic::archive::{Entry, Group, Head, Source, Topic};
 
-/// One topic of the export, and what becomes of it.
+/// One exported topic, with the data collected for importing it.
 #[derive(Debug)]
 pub(super) struct Contents {
     pub(super) exported: Topic,
-    /// Its name in the cluster.
+    /// The name of the topic in the target cluster.
     pub(super) name: String,
     pub(super) groups: Vec<Group>,
-    /// What the cluster has of it already, after an interrupted import.
+    /// The fingerprints of the records that an interrupted import has already written.
     pub(super) present: Fingerprints,
-    /// As many of the exported records as `present` has.
+    /// The fingerprints of the export's leading records, covering the same number of records as `present`.
     pub(super) beginning: Fingerprints,
     pub(super) whole: Fingerprints,
     pub(super) oldest_timestamp: Option<i64>,
     pub(super) largest_record_bytes: usize,
-    /// By partition and committed offset: the new offset of the first record there or behind it, once that is seen.
+    /// Maps a partition and committed offset to the new offset of the first record at or after that offset. The value is `None` until that record is read.
     translated: BTreeMap<(i32, i64), Option<i64>>,
-    /// The last exported offset that was seen in each partition.
+    /// The last exported offset seen in each partition.
     last: BTreeMap<i32, i64>,
 }
 
-/// The topics to import, by their places in the head.
+/// The topics to import, keyed by their index in the export header.
 pub(super) type Chosen = BTreeMap<usize, Contents>;
 
 impl Contents {
@@ -54,18 +54,20 @@ impl Contents {
         if new_offset < self.present.get(partition).map_or(0, |present| present.records) {
             self.beginning.insert(*partition, *whole);
         }
-        // The reader has checked that offsets rise.
+
+        // The reader has already checked that offsets increase.
         let from = self.last.insert(*partition, record.offset).map_or(i64::MIN, |last| last + 1);
         for (_, translated) in self.translated.range_mut((*partition, from)..=(*partition, record.offset)) {
             *translated = Some(new_offset);
         }
+
         if record.timestamp >= 0 {
             self.oldest_timestamp = Some(self.oldest_timestamp.unwrap_or(i64::MAX).min(record.timestamp));
         }
         self.largest_record_bytes = self.largest_record_bytes.max(record_bytes(record));
     }
 
-    /// Returns the offset at which a group that had committed `offset` reads the same record next.
+    /// Translates a committed offset from the source cluster to the imported offset of the same next record.
     pub(super) fn translate(&self, partition: i32, offset: i64) -> i64 {
         let end = || self.whole.get(&partition).map_or(0, |whole| whole.records);
         self.translated.get(&(partition, offset)).copied().flatten().unwrap_or_else(end)
@@ -76,7 +78,7 @@ pub(super) fn records(fingerprints: &Fingerprints) -> i64 {
     fingerprints.values().map(|it: &Fingerprint| it.records).sum()
 }
 
-/// Reads the export to its end. `head` is what an earlier look at it has found.
+/// Reads the whole export and fills in `chosen`. `head` is the header from an earlier read, which must not have changed.
 pub(super) fn read(source: &Source, head: &Head, chosen: &mut Chosen) -> Result<(), Failure> {
     let mut reader = source.read_again(head, &source.progress("checking"))?;
     while let Some(entry) = reader.next()? {

@@ -1,4 +1,4 @@
-//! Compares the records of a partition with those of an export, without keeping either.
+//! Compares the records of a partition with those of an export by hash, without holding either in memory.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,18 +11,18 @@ use crate::cli::topic::scan::{self, Scan};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::Record;
 
-/// The number of records, and a hash of their order, times, keys, values and headers. It holds within one process.
+/// A record count and a hash of the records' order, timestamps, keys, values and headers. The hash is comparable only within one process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     pub(super) records: i64,
     hash: u64,
 }
 
-/// By partition. Partitions without records have none.
+/// The fingerprint of each partition. Empty partitions have no entry.
 pub(super) type Fingerprints = BTreeMap<i32, Fingerprint>;
 
 impl Fingerprint {
-    /// Adds a record that has, or will have, this offset.
+    /// Adds a record, using `offset` as its offset in the target topic.
     pub(super) fn add(&mut self, offset: i64, record: &Record) {
         let mut hasher = DefaultHasher::new();
         (self.hash, offset, record.timestamp, &record.key, &record.value).hash(&mut hasher);
@@ -31,7 +31,7 @@ impl Fingerprint {
     }
 }
 
-/// Reads all records of a topic.
+/// Reads all records of a topic and returns the fingerprint of each partition.
 pub(super) async fn of_topic(client: &mut Client, name: &str) -> Result<Fingerprints, Failure> {
     let topic = patiently(client, async |client| Ok(client.topic(name, false).await?)).await?;
     let ranges = scan::ranges(client, name, true).await?;
@@ -45,7 +45,7 @@ pub(super) async fn of_topic(client: &mut Client, name: &str) -> Result<Fingerpr
     Ok(found)
 }
 
-/// Returns the first partition in which the two differ.
+/// Returns the lowest partition whose fingerprints differ.
 pub(super) fn first_difference(one: &Fingerprints, other: &Fingerprints) -> Option<i32> {
     one.keys().chain(other.keys()).copied().filter(|partition| one.get(partition) != other.get(partition)).min()
 }

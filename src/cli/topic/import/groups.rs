@@ -1,4 +1,4 @@
-//! Gives groups their offsets in an imported topic.
+//! Commits the translated group offsets for an imported topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,19 +9,19 @@ use crate::cli::group::offsets::{active_members, commit_with_metadata, committed
 use crate::cli::topic::patiently::patiently;
 use crate::cli::value::shown;
 
-/// Refuses a group that has members: only they can commit its offsets.
+/// Fails if a group has active members, because only its members can then commit offsets.
 pub(super) async fn check(client: &mut Client, chosen: &Chosen) -> Result<(), Failure> {
     let names: BTreeSet<&String> = chosen.values().flat_map(|it| &it.groups).map(|group| &group.name).collect();
     for name in names {
         if let Some(members) = patiently(client, async |client| active_members(client, name).await).await? {
-            let problem = format!("its offsets cannot be set while it runs: stop {members}, or give --no-groups");
+            let problem = format!("cannot set the offsets of an active group: stop {members}, or pass --no-groups");
             return Err(Failure::Data { what: format!("group {}", shown(name)), problem });
         }
     }
     Ok(())
 }
 
-/// Commits the translated offsets. With `keeps_later`, a group that has read on since an earlier run stays there.
+/// Commits the translated offsets. If `keeps_later` is set, a group that has consumed further since an earlier run keeps its offset.
 pub(super) async fn commit(client: &mut Client, contents: &Contents, keeps_later: bool) -> Result<(), Failure> {
     for group in &contents.groups {
         patiently(client, async |client| {
@@ -33,7 +33,7 @@ pub(super) async fn commit(client: &mut Client, contents: &Contents, keeps_later
                 match present.get(&partition).filter(|present| **present >= offset) {
                     None => drop(offsets.insert(partition, (offset, exported.metadata.clone()))),
                     Some(present) if *present > offset => eprintln!(
-                        "ottla: group {} has read on in partition {} of {}, and stays at offset {present}, not {offset}",
+                        "ottla: group {} has consumed further in partition {} of {}, and stays at offset {present}, not {offset}",
                         shown(&group.name),
                         exported.partition,
                         contents.name

@@ -1,4 +1,4 @@
-//! The topic that is imported into: whether it may be used, and making it ready.
+//! Validates and prepares the target topic of an import.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub(super) fn refusal(topic: &str, problem: String) -> Failure {
 }
 
 impl Target {
-    /// Refuses a topic that cannot take the export.
+    /// Looks up the target topic, and fails if the export cannot be imported into it.
     pub(super) async fn look(client: &mut Client, args: &Args, contents: &Contents) -> Result<Self, Failure> {
         let (name, partitions) = (contents.name.clone(), contents.exported.partitions);
         let brokers = i16::try_from(client.brokers().len()).unwrap_or(i16::MAX);
@@ -40,34 +40,35 @@ impl Target {
             Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
                 let before = contents.exported.replication_factor;
                 if args.replication_factor.is_none() && replicas < before {
-                    eprintln!("ottla: topic {name} had {before} replicas, and gets {replicas}: one for each broker");
+                    eprintln!("ottla: topic {name} had {before} replicas, but is imported with {replicas}: one for each broker");
                 }
                 return Ok(Self { name, partitions, replicas, exists: false });
             }
             found => found?,
         };
-        let other = "delete it, or give --as with another name";
+
+        let other = "delete it, or pass --as with another name";
         if topic.is_internal {
-            return Err(refusal(&name, "it is internal".to_owned()));
+            return Err(refusal(&name, "cannot import into an internal topic".to_owned()));
         }
         let ranges = scan::ranges(client, &name, false).await?;
         if ranges.values().any(|range| range.start > 0) {
-            return Err(refusal(&name, format!("it has had records, so its offsets do not begin at 0: {other}")));
+            return Err(refusal(&name, format!("the topic has had records, so its offsets do not start at 0: {other}")));
         }
         if !args.resume && scan::offsets(&ranges) > 0 {
             return Err(refusal(
                 &name,
-                format!("it has records: {other}; --resume goes on with an interrupted import"),
+                format!("the topic is not empty: {other}; use --resume to continue an interrupted import"),
             ));
         }
         if usize::try_from(partitions) != Ok(topic.partitions.len()) {
             let has = topic.partitions.len();
-            return Err(refusal(&name, format!("its partitions are {has}, the export's {partitions}: {other}")));
+            return Err(refusal(&name, format!("the topic has {has} partitions, but the export has {partitions}: {other}")));
         }
         Ok(Self { name, partitions, replicas, exists: true })
     }
 
-    /// Decides on the configs, and has the cluster confirm that it would take them.
+    /// Plans the topic's configs, and validates them against the cluster.
     pub(super) async fn plan(&self, client: &mut Client, args: &Args, contents: &Contents) -> Result<Plan, Failure> {
         let planned = patiently(client, async |client| {
             if !self.exists {
@@ -83,13 +84,13 @@ impl Target {
         });
         planned.await.map_err(|failure| match failure {
             Failure::Client(error) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
-                refusal(&self.name, format!("{error}; --skip-config leaves a config out, --config replaces it"))
+                refusal(&self.name, format!("{error}; use --skip-config to omit a config, or --config to override it"))
             }
             other => other,
         })
     }
 
-    /// Creates the topic or sets its configs, and returns it when all its leaders have them.
+    /// Creates the topic or sets its import configs, and returns its metadata once all leaders have applied the configs.
     pub(super) async fn open(&self, client: &mut Client, plan: &Plan) -> Result<MetadataResponseTopic, Failure> {
         if self.exists {
             patiently(client, async |client| self.alter(client, &plan.during, &BTreeSet::new(), false).await).await?;
@@ -111,7 +112,7 @@ impl Target {
         .await
     }
 
-    /// Gives the topic the configs that it keeps.
+    /// Replaces the temporary import configs with the topic's final configs.
     pub(super) async fn close(&self, client: &mut Client, plan: &Plan) -> Result<(), Failure> {
         patiently(client, async |client| self.alter(client, &plan.after, &plan.unset, false).await).await
     }
@@ -121,7 +122,7 @@ impl Target {
         Ok(configs.iter().filter_map(|it| known(&it.name, it.value.as_ref(), it.config_source)).collect())
     }
 
-    /// Returns all configs that the new topic has, or would have.
+    /// Creates the topic, or only validates the request. Returns the topic's effective configs.
     async fn create(&self, client: &mut Client, configs: &Configs, validate_only: bool) -> Result<AllKnown, Failure> {
         let config = |(name, value): (&String, &String)| CreatableTopicConfig {
             name: name.as_str().into(),
