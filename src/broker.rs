@@ -1,4 +1,4 @@
-//! A whole broker, built from a configuration and an environment. Production, tests and the simulation start it alike.
+//! Starts and stops a complete broker, given a configuration and an environment. Production, tests and the simulation all use this code.
 
 mod admin_listener;
 mod audit;
@@ -67,13 +67,13 @@ use partitions::reconcile::{Reconciled, reconcile};
 use reassignment::Reassignment;
 use tasks::Tasks;
 
-/// What a broker consists of, apart from its listeners.
+/// The components of a broker, except for its listeners.
 struct Parts {
     home: Arc<DataDir>,
     security: Arc<Security>,
     membership: Arc<Membership>,
     partitions: Arc<Partitions>,
-    /// Gives groups their members and leaders, if this broker has others.
+    /// Applies replica reassignments and leadership transfers. `None` on a standalone broker.
     reassignment: Option<Arc<Reassignment>>,
 }
 
@@ -82,35 +82,36 @@ pub struct Broker {
     parts: Parts,
     boot_id: String,
     context: Arc<Context>,
-    /// Why this broker must end, once the cluster has removed or replaced it.
+    /// The reason for shutting down, set when the cluster removes or replaces this broker.
     expelled: watch::Receiver<Option<String>>,
     stop: watch::Sender<bool>,
     listener: tokio::task::JoinHandle<()>,
-    /// The listeners for clients, by name; one at least.
+    /// The name and bound address of each client listener. Never empty.
     kafka_addresses: Vec<(String, SocketAddr)>,
     admin: Option<health::AdminPort>,
     port: Option<membership::Port>,
 }
 
 impl Broker {
-    /// Starts a broker and returns when it accepts clients. Its partitions are open by then, or named offline.
+    /// Starts a broker and returns once it accepts client connections. By then, each of its partitions is either open or marked offline.
     ///
     /// # Errors
-    /// What is wrong, where, and what to do about it.
+    /// Fails if the broker cannot start. The error names the cause and how to fix it.
     pub async fn start(config: Config, env: Env) -> Result<Self, BrokerError> {
         Self::start_tuned(config, env, Tuning::default()).await
     }
 
-    /// As [`Broker::start`], with other sizes and times.
+    /// Starts a broker like [`Broker::start`], but with custom internal sizes and timeouts.
     ///
     /// # Errors
-    /// As there.
+    /// Fails in the same cases as [`Broker::start`].
     pub async fn start_tuned(config: Config, env: Env, tuning: Tuning) -> Result<Self, BrokerError> {
         let (stop, stopping) = watch::channel(false);
         let security = Arc::new(Security::open(&config, &env.network, &env.clock).map_err(BrokerError::Security)?);
         let audit_sink = audit::Sink::open(&config)?;
         let listeners = Listeners::bind(&config, &*env.network).await?;
-        // All that follows talks to other brokers only.
+
+        // The client listeners are bound, so from here on only the inter-broker network is needed.
         let env = Env { network: Arc::clone(&security.peer_network), ..env };
         let disk = Arc::clone(&env.disk);
         let stored = on_disk(&env.disk, Lane::Read, move || identity::stored(&disk)).await??;
@@ -118,12 +119,14 @@ impl Broker {
         let parts = Parts::open(&config, &env, tuning, &listeners, security, port.as_ref(), stored.is_none()).await?;
         let Parts { home, membership, partitions, security, .. } = &parts;
         parts.serve_as_elected();
+
         if let Some(port) = &port {
             remote_offsets::serve(&partitions.node, &partitions.replicas);
             membership.meet_all();
             port.serve_all(membership, &partitions.transactions);
             membership.register(port, &listeners).await?;
         }
+
         let is_enforced = partitions.controller.read(|controller| controller.access().is_enforced);
         listeners.warn_if_open(&config, port.as_ref().is_some_and(|port| port.is_public), is_enforced);
         let upgrade = upgrade::Upgrader::new(membership, port.as_ref());
@@ -133,11 +136,13 @@ impl Broker {
         if let Some(sink) = audit_sink {
             partitions.tasks.spawn(sink.run(Arc::clone(&context)));
         }
+
         partitions.replace_lost_replicas(home, &env.boot_id).await?;
         let (expel, expelled) = watch::channel(None);
         let mut reconciled = Reconciled::new(expel);
         reconcile(partitions, &mut reconciled).await;
         parts.start_tasks(&config, tuning, reconciled, &stopping);
+
         if port.is_some() {
             health::hear_of_leaders(&partitions.node, &partitions.controller).await;
         }
@@ -150,76 +155,78 @@ impl Broker {
         Ok(Self { parts, boot_id, context, expelled, stop, listener, kafka_addresses, admin, port })
     }
 
-    /// Where Kafka clients connect: the first listener.
+    /// Returns the bound address of the first client listener.
     #[must_use]
     pub fn kafka_address(&self) -> SocketAddr {
         self.kafka_addresses[0].1
     }
 
-    /// All listeners for Kafka clients, by name.
+    /// Returns the name and bound address of each client listener.
     #[must_use]
     pub fn kafka_addresses(&self) -> &[(String, SocketAddr)] {
         &self.kafka_addresses
     }
 
-    /// Where other brokers connect, if there are to be any.
+    /// Returns the address of the inter-broker port, or `None` on a standalone broker.
     #[must_use]
     pub fn cluster_address(&self) -> Option<SocketAddr> {
         self.port.as_ref().map(|port| port.address)
     }
 
-    /// Where `/metrics` and the health checks are, if anywhere.
+    /// Returns the address that serves `/metrics` and the health checks, or `None` if the admin port is disabled.
     #[must_use]
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.admin.as_ref().map(|admin| admin.address)
     }
 
-    /// Whether the admin port listens on loopback alone.
+    /// Returns whether the admin port listens only on a loopback address.
     #[must_use]
     pub fn is_admin_local(&self) -> bool {
         self.admin.as_ref().is_some_and(|admin| admin.is_local)
     }
 
-    /// Has the admin port pass requests for other paths than its own to a console. Only the first call counts.
+    /// Mounts a console on the admin port, to handle all paths other than metrics and health checks. Only the first call has an effect.
     pub fn mount(&self, console: crate::admin::Console) {
         if let Some(admin) = &self.admin {
             admin.console.get_or_init(|| console);
         }
     }
 
-    /// Waits until the cluster has removed or replaced this broker, which then serves nothing. Returns the reason.
+    /// Waits until the cluster removes or replaces this broker, and returns the reason. The broker then no longer serves any partition.
     pub async fn expelled(&self) -> String {
         let mut expelled = self.expelled.clone();
         match expelled.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
-            // The task that would say so has ended with the broker.
+            // The broker has stopped and dropped the sender, so no reason will ever arrive.
             Err(_) => std::future::pending().await,
         }
     }
 
-    /// The state that all request handlers share.
+    /// Returns the state shared by all request handlers.
     #[must_use]
     pub fn context(&self) -> &Arc<Context> {
         &self.context
     }
 
-    /// Stops cleanly: hands over what it leads, finishes requests in flight, syncs everything and writes checkpoints.
+    /// Shuts down cleanly: transfers leaderships, finishes in-flight requests, syncs all logs and writes checkpoints.
     ///
     /// # Errors
-    /// If the clean stop could not be recorded. The next start then recovers the logs as after a crash.
+    /// Fails if the clean shutdown cannot be recorded. The next start then runs crash recovery on the logs.
     pub async fn stop(self) -> Result<(), BrokerError> {
-        // While this broker still leads: the audit log's topic may have no other replica.
+        // Drain the audit queue before transferring leaderships, because the audit topic may have no other replica.
         audit::drain(&self.parts.security).await;
         if let Some(reassignment) = &self.parts.reassignment {
             reassignment.hand_everything_over().await;
         }
+
         self.stop.send_replace(true);
-        // Members that wait for a rebalance would hold their connections.
+        // Stop the coordinators first. Otherwise, group members waiting for a rebalance would keep their connections open.
         self.parts.partitions.coordinators.stop_all();
         self.parts.partitions.transactions.coordinators.stop_all();
         if let Err(error) = self.listener.await {
-            tracing::error!(%error, "the listener for clients has ended badly");
+            tracing::error!(%error, "the client listener task failed");
         }
+
         audit::drain(&self.parts.security).await;
         self.parts.close(&self.boot_id).await
     }
@@ -240,11 +247,13 @@ impl Parts {
         let endpoints = endpoints(config, listeners, port);
         let may_found = |level| listeners.may_found(config, port.is_some_and(|port| port.is_public), level);
         let (founding, known) = bootstrap::find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
+
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
         let (metrics, clean) = (metrics(config, env, &home, &security), home.was_clean());
         let flusher = start_flusher(env, tuning, &home, &metrics, random.random()).await?.watch(&journal);
         let (tasks, seed) = (Arc::<Tasks>::default(), random.random());
         let node = start_node(config, env, &home, port, &known, &tasks)?;
+
         let replica_repair = partitions::online_repair::ReplicaRepair::new(&metrics, &node);
         let parts = partitions::open::ControllerParts {
             replica_repair: &replica_repair,
@@ -258,6 +267,7 @@ impl Parts {
             seed,
         };
         let controller = replica_repair.set_controller(Arc::new(partitions::open::controller(parts).await?));
+
         let replicas = Arc::default();
         let membership = Membership::new(env, &home, &node, &controller, &replicas, endpoints, &tasks);
         let reassignment = port.map(|_| Reassignment::new(&node, config, &controller, &replicas, &metrics));
@@ -288,9 +298,9 @@ impl Parts {
         Ok(Self { home, security, membership, partitions: Arc::new(partitions), reassignment })
     }
 
-    /// Has the partitions told whenever a replica here begins or ceases to serve.
+    /// Registers a callback that runs whenever a local replica starts or stops serving as leader.
     fn serve_as_elected(&self) {
-        // The partitions hold the node, which must not hold them.
+        // `Partitions` owns the node, so the callback uses weak references to avoid a cycle.
         let partitions = Arc::downgrade(&self.partitions);
         let reassignment = self.reassignment.as_ref().map(Arc::downgrade).unwrap_or_default();
         self.partitions.node.on_serving(Box::new(move |id, term| {
@@ -304,7 +314,7 @@ impl Parts {
         }));
     }
 
-    /// Starts the tasks that go on until `stopping` turns true.
+    /// Spawns the background tasks, which run until `stopping` becomes true.
     fn start_tasks(&self, config: &Config, tuning: Tuning, reconciled: Reconciled, stopping: &watch::Receiver<bool>) {
         let Self { membership, partitions, reassignment, .. } = self;
         let Partitions { tasks, disk, controller, replicas, metrics, .. } = &**partitions;
@@ -312,9 +322,11 @@ impl Parts {
         tasks.spawn(partitions::reconcile::run(Arc::clone(partitions), reconciled, stopping.clone()));
         tasks.spawn(partitions::housekeeping::run(Arc::clone(partitions), idle, stopping.clone()));
         tasks.spawn(partitions::rest::run(Arc::clone(partitions), tuning.rest_after, stopping.clone()));
+
         let cleaner = compaction::cleaner::Cleaner::new(partitions, config);
         tasks.spawn(compaction::rounds::run(Arc::clone(&cleaner), tuning, stopping.clone()));
         tasks.spawn(cleaner.run(stopping.clone()));
+
         let repair = Arc::clone(&partitions.replica_repair);
         let (controller, replicas) = (Arc::clone(controller), Arc::clone(replicas));
         let scrub = partitions::scrub::Scrub {
@@ -326,10 +338,12 @@ impl Parts {
         };
         tasks.spawn(partitions::online_repair::run(repair, controller, replicas, stopping.clone()));
         tasks.spawn(scrub.run(stopping.clone()));
+
         tasks.spawn(wal::keep_tidy(Arc::clone(&partitions.flusher), stopping.clone()));
         tasks.spawn(set_aside::run(Arc::clone(disk), Arc::clone(&partitions.clock), config.broker.set_aside_seconds));
         let (data_dir, flusher) = (config.broker.data_dir.clone(), Arc::clone(&partitions.flusher));
         tasks.spawn(data_dir_watch::run(data_dir, Arc::clone(disk), flusher, stopping.clone()));
+
         if let Some(reassignment) = reassignment {
             let (this, meets) = (Arc::clone(reassignment), Arc::clone(membership));
             tasks.spawn(reassignment::group_members::run(this, move || meets.meet_all(), stopping.clone()));
@@ -343,7 +357,7 @@ impl Parts {
         let endpoints = self.membership.endpoints();
         let advertised_port = i32::from(endpoints.kafka_port);
         let limits = &config.limits;
-        let size = |bytes: u32| usize::try_from(bytes).expect("a u32 fits");
+        let size = |bytes: u32| usize::try_from(bytes).expect("a u32 fits in usize");
         let in_flight_bytes = usize::try_from(limits.in_flight_bytes).unwrap_or(usize::MAX);
         let random = || self.partitions.random.lock().random();
         Context {
@@ -388,7 +402,7 @@ impl Parts {
         }
     }
 
-    /// Seals all logs, and notes that this was a clean stop if all of them were open.
+    /// Seals all logs, and records a clean shutdown if every partition was open.
     async fn close(&self, boot_id: &str) -> Result<(), BrokerError> {
         let Partitions { replicas, controller, tasks, disk, journal, flusher, .. } = &*self.partitions;
         for replica in replicas.open() {
@@ -396,8 +410,9 @@ impl Parts {
             replica.group().stop().await;
         }
         controller.stop().await;
-        // A task that deletes a partition must not remove files that are sealed below.
+        // Stop the background tasks first, so that a partition deletion cannot remove files while they are being sealed.
         tasks.end().await;
+
         let logs: Vec<_> = replicas.open().iter().map(|replica| Arc::clone(replica.log())).collect();
         let controllers = Arc::clone(controller.log());
         let (tell, synced) = tokio::sync::oneshot::channel();
@@ -409,12 +424,13 @@ impl Parts {
         .await?;
         journal.sync_all(Box::new(move |outcome| drop(tell.send(outcome))));
         let synced = synced.await.map_err(|_| DiskStopped)?;
+
         match (sealed, synced) {
             (Ok(()), Ok(())) if !flusher.is_dead() => {
                 match self.partitions.unopened() {
                     None => self.home.record(LifeState::Clean, boot_id)?,
                     Some(id) => {
-                        tracing::warn!(partition = %id, "a partition was never opened: the next start reads back what all of them end with");
+                        tracing::warn!(partition = %id, "a partition was never opened, so the next start will run crash recovery on all logs");
                     }
                 }
                 Ok(self.home.note_wal(false)?)
@@ -436,8 +452,7 @@ fn endpoints(config: &Config, listeners: &Listeners, port: Option<&membership::P
     }
 }
 
-/// Starts this broker's node. If there are to be others, it begins to hear them: first the peers in `known`, which the
-/// answer to this broker's join request has named.
+/// Starts this broker's Raft node. In a multi-broker cluster, it also connects to the peers in `known`, which come from the response to this broker's join request.
 fn start_node(
     config: &Config,
     env: &Env,
@@ -461,7 +476,7 @@ fn start_node(
     Ok(node)
 }
 
-/// Opens the data directory and its journal. An empty directory gets its identity from `founding`.
+/// Opens the data directory and its journal. An empty directory is initialized with the identity in `founding`.
 async fn open_data_dir(
     config: &Config,
     env: &Env,
@@ -475,7 +490,7 @@ async fn open_data_dir(
         if !home.lost_page_cache(&boot_id) {
             home.record(LifeState::Running, &boot_id)?;
         }
-        // After the record: if a sync fails here, the next start has to know.
+        // Replay the WAL only after `life.toml` is written, so that a sync failure during replay can be recorded for the next start.
         wal::replay(&disk, &journal, flaws).inspect_err(|error| {
             if !wal::is_full(error) {
                 drop(home.record_failure());
@@ -486,7 +501,7 @@ async fn open_data_dir(
     .await??;
     if home.last_life.is_none() && config.cluster.seeds.is_empty() {
         let (data_dir, cluster) = (config.broker.data_dir.display(), &home.identity.cluster_id);
-        tracing::info!(%data_dir, cluster, "founded a cluster of this broker alone: there was nothing in the data directory");
+        tracing::info!(%data_dir, cluster, "bootstrapped a single-broker cluster because the data directory was empty");
     }
     Ok((home, journal, page_cache_topics))
 }
@@ -518,15 +533,14 @@ fn open_journal(disk: &Arc<dyn Disk>, home: &DataDir) -> Result<Arc<Journal>, Br
     Ok(Journal::open(Arc::clone(disk))?)
 }
 
-/// Returns a hook that notes the failure in the data directory, as well as a failing device allows, and then ends the
-/// process. The next start then trusts no page cache.
+/// Returns a hook that records a disk failure in the data directory (best effort) and then exits the process. The record makes the next start assume that unsynced writes were lost.
 fn mark_failed(home: &Arc<DataDir>, env: &Env) -> FatalHook {
     let (home, fatal) = (Arc::clone(home), Arc::clone(&env.fatal));
     Arc::new(move |reason| {
         if let Err(error) = home.record_failure() {
             tracing::error!(
                 %error,
-                "could not note in the data directory that the disk has failed; restart the machine before the broker, which notices that"
+                "failed to record the disk failure in the data directory; reboot the machine before restarting the broker, so that it detects the loss of unsynced writes"
             );
         }
         fatal(reason);
@@ -541,7 +555,7 @@ fn metrics(config: &Config, env: &Env, home: &DataDir, security: &Security) -> A
     Arc::new(Metrics::new(&apis, &errors).with_security(&security.metrics).with_origin(origin))
 }
 
-/// A random id in the form Kafka prints: 22 characters of URL-safe base 64.
+/// Generates a random id in Kafka's format: 22 characters of URL-safe base64.
 fn kafka_id(random: &mut StdRng) -> String {
     let mut bits = u128::from_be_bytes(uuid::Builder::from_random_bytes(random.random()).into_uuid().into_bytes());
     let mut out = [0u8; 22];

@@ -1,4 +1,4 @@
-//! Makes the broker's listener one of axum's, and bounds the connections of the admin port.
+//! Adapts the broker's listener to axum, and limits the number of connections to the admin port.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,13 +13,12 @@ use tokio::sync::oneshot;
 
 use crate::net::{Listener, Reader, Writer};
 
-/// Each takes one of the spare descriptors. A further caller ends the oldest, so that silent strangers neither keep
-/// probes out nor take the descriptors of log files.
+/// The maximum number of admin connections, each of which uses a spare file descriptor. At the limit, a new connection closes the oldest one, so idle clients can neither block health probes nor use up the descriptors needed for log files.
 const CONNECTIONS_MAX: usize = 100;
 
 pub(super) struct AdminListener {
     listener: Box<dyn Listener>,
-    /// What ends each open connection, oldest first.
+    /// One sender per open connection, oldest first. Sending closes the connection.
     open: VecDeque<oneshot::Sender<()>>,
 }
 
@@ -60,7 +59,7 @@ impl axum::serve::Listener for AdminListener {
     }
 }
 
-/// A connection that the listener can end. If the listener goes, it stays: its request is still answered.
+/// A connection that the listener can close. Dropping the listener does not close it, so an in-flight request still gets its response.
 pub(super) struct Endable {
     stream: Option<Join<Reader, Writer>>,
     ended: Fuse<oneshot::Receiver<()>>,

@@ -1,4 +1,4 @@
-//! Writes the audit log's lines to their file or topic. Lines that may not have arrived are written again.
+//! Writes audit log lines to a file or a topic. A write with an unknown outcome is retried, so lines may be duplicated.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -27,16 +27,16 @@ use crate::server::configs::default_replication_factor;
 
 const APPEND_PATIENCE: Duration = Duration::from_secs(5);
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// How long a stop waits for queued lines.
+/// How long shutdown waits for queued audit lines to be written.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Where lines go.
+/// The destination of the audit log.
 pub(super) enum Sink {
     File(PathBuf),
     Topic(String),
 }
 
-/// Checks the audit log's destination as a start does, without creating its file.
+/// Validates the audit log destination like broker startup does, but without creating the file.
 pub(crate) fn check(config: &Config) -> Result<(), String> {
     match &config.audit.file {
         Some(path) if !path.exists() => {
@@ -49,7 +49,7 @@ pub(crate) fn check(config: &Config) -> Result<(), String> {
 }
 
 impl Sink {
-    /// Checks that lines can go where the configuration says.
+    /// Opens the configured audit log destination. Returns `None` if auditing is disabled.
     pub(super) fn open(config: &Config) -> Result<Option<Self>, BrokerError> {
         let refused = |why: String| Err(BrokerError::Security(why));
         match (&config.audit.file, &config.audit.topic) {
@@ -58,13 +58,13 @@ impl Sink {
                 Err(error) => refused(format!("audit.file: open {}: {error}", path.display())),
             },
             (None, Some(name)) if check_name(name).is_err() || is_internal(name) => {
-                refused(format!("audit.topic: {name:?} cannot be the name of a topic"))
+                refused(format!("audit.topic: {name:?} is not a valid topic name"))
             }
             (None, topic) => Ok(topic.clone().map(Self::Topic)),
         }
     }
 
-    /// Writes lines for as long as the broker runs.
+    /// Writes queued audit lines until the broker stops.
     pub(super) async fn run(self, context: Arc<Context>) {
         let Some(audit) = &context.security.audit else { return };
         let mut logged = LoggedReason::default();
@@ -82,7 +82,7 @@ impl Sink {
                 }
                 Err(why) => {
                     if logged.is_news(&why) {
-                        tracing::warn!(why, "audit lines cannot be written now, and are kept in memory");
+                        tracing::warn!(why, "failed to write audit lines; buffering them in memory");
                     }
                     sleep(AGAIN_AFTER).await;
                 }
@@ -91,12 +91,12 @@ impl Sink {
     }
 }
 
-/// Waits a while until all lines are written.
+/// Waits until all queued audit lines are written, or until the shutdown timeout expires.
 pub(super) async fn drain(security: &Security) {
     if let Some(audit) = &security.audit
         && timeout(STOP_PATIENCE, audit.drained()).await.is_err()
     {
-        tracing::warn!("the last audit lines could not be written before the stop");
+        tracing::warn!("failed to write the remaining audit lines before shutdown");
     }
 }
 
@@ -104,39 +104,41 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
 }
 
-/// The file is opened each time, so that it can be rotated by renaming it.
+/// Appends lines to the audit file. The file is reopened on every call, so that it can be rotated by renaming it.
 async fn to_file(path: PathBuf, lines: Vec<String>) -> Result<(), String> {
     let append = move || {
         let mut file = open(&path)?;
         let before = file.metadata()?;
-        // Half a line would spoil the next one, too.
+        // Truncate after a failed write, because a partial line would also corrupt the next line.
         file.write_all((lines.join("\n") + "\n").as_bytes()).inspect_err(|_| drop(file.set_len(before.len())))?;
-        // A pipe or a terminal has nothing to sync.
+        // Only regular files can be synced, not pipes or terminals.
         if before.is_file() { file.sync_data() } else { Ok(()) }
     };
     tokio::task::spawn_blocking(append).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
 
-/// All lines go to the first partition.
+/// Appends lines to partition 0 of the audit topic, creating the topic if necessary.
 async fn to_topic(context: &Context, name: &str, lines: &[String]) -> Result<(), String> {
     if context.controller.topic_id(name).is_none() {
         create(context, name).await?;
     }
-    let id = context.controller.partition(name, 0).ok_or("the topic is gone")?;
+    let id = context.controller.partition(name, 0).ok_or("the topic was deleted")?;
     context.controller.wait_served(APPEND_PATIENCE, || context.leader(id).is_some()).await;
     let (leader, _) = context.leader(id).ok_or("the topic has no leader")?;
+
     let (mut batch, timestamp) = (BatchBuilder::new(Compression::None), context.clock.now().0);
     for line in lines {
         batch.push(&NewRecord { timestamp, value: Some(line.as_bytes()), ..NewRecord::default() });
     }
+
     let is_committed = match context.node.peers().link(leader).filter(|_| leader != context.broker) {
         Some(_) if context.controller.read(Controller::level) < Level::SECURITY => {
-            return Err("another broker leads the topic, and takes lines only after `ottla cluster upgrade`".to_owned());
+            return Err("the topic's leader is another broker, which accepts audit lines only after `ottla cluster upgrade`".to_owned());
         }
         Some(link) => calls::append_audit(&link, id, batch.build()).await.map_err(|error| error.to_string())?,
         None => append_here(context.replicas.get(id), batch.build()).await,
     };
-    if is_committed { Ok(()) } else { Err("the topic takes no writes, or is compacted".to_owned()) }
+    if is_committed { Ok(()) } else { Err("the topic is not accepting writes, or is compacted".to_owned()) }
 }
 
 async fn create(context: &Context, name: &str) -> Result<(), String> {
@@ -166,7 +168,7 @@ async fn create(context: &Context, name: &str) -> Result<(), String> {
     context.controller.change(decide).await.map_err(|error| format!("create the topic: {error}"))
 }
 
-/// Appends a batch of lines, which have no keys. Returns whether it is committed.
+/// Appends a batch of audit lines to a local replica and returns whether the batch was committed. Audit records have no keys, so compacted topics are rejected.
 pub(super) async fn append_here(replica: Option<Arc<Replica>>, batch: Bytes) -> bool {
     let replica = replica.filter(|replica| !replica.coordinates() && !replica.config().compact);
     let (Some(replica), Ok(header)) = (replica, check_client_header(&batch)) else { return false };

@@ -1,4 +1,4 @@
-//! Finds a cluster for a broker with an empty data directory: it bootstraps one, or joins one.
+//! Bootstraps a new cluster or joins an existing one when the broker starts with an empty data directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +18,12 @@ use crate::log::disk::Lane;
 use crate::machine::controller::{DirectoryId, Endpoints, Level};
 use crate::raft::blocking::on_disk;
 
-/// How long a broker waits before it creates a cluster. If it was in one, the running brokers connect to it meanwhile.
+/// How long a broker waits before bootstrapping a cluster. If it used to belong to a running cluster, this gives that cluster's brokers time to connect to it.
 const FOUND_AFTER: Duration = Duration::from_millis(500);
-/// How long it waits while a seed's name seems to lead to another broker: longer than DNS usually lags.
+/// How long to delay bootstrapping while a seed's host name appears to resolve to the wrong broker. This is longer than a typical DNS update takes.
 const STALE_NAME_WAIT: Duration = Duration::from_secs(60);
 
-/// Returns the identity for a data directory that `is_new`, and the brokers that this one has learned of meanwhile.
-/// `ids` are those drawn for a new cluster and for the directory.
+/// Returns the identity for a new data directory (`is_new`), along with the peers discovered while joining. `ids` holds the randomly generated cluster id and directory id.
 pub(super) async fn find_cluster(
     env: &Env,
     port: Option<&Port>,
@@ -41,7 +40,7 @@ pub(super) async fn find_cluster(
     Ok((Founding::new_cluster(ids.0, ids.1, Level::NEWEST), Vec::new()))
 }
 
-/// Retries until the broker has a cluster.
+/// Polls the seeds until this broker has bootstrapped or joined a cluster.
 async fn with_seeds(
     env: &Env,
     port: &Port,
@@ -62,17 +61,17 @@ async fn with_seeds(
         match step(&me, &answers).map_err(|trouble| BrokerError::Cluster(trouble.to_string()))? {
             Step::Found if opened.elapsed() < FOUND_AFTER => {}
             Step::Found if called.is_some() => waiting.say(&format!(
-                "brokers of cluster {} take this one for one of theirs, so none is founded: name one of them in cluster.seeds",
+                "not bootstrapping a new cluster, because brokers of cluster {} consider this broker a member: add one of them to cluster.seeds",
                 called.unwrap_or_default()
             )),
             Step::Found if suspect_since.is_some_and(|since| since.elapsed() < STALE_NAME_WAIT) => waiting.say(&format!(
-                "the seed {} leads to a broker that advertises another address; waiting up to a minute for DNS",
+                "the seed {} resolves to a broker that advertises a different address; waiting up to a minute for DNS",
                 suspect.unwrap_or_default()
             )),
             Step::Found => {
                 let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, Level::min);
                 may_found(level)?;
-                tracing::info!(cluster = cluster_id, "founded a cluster");
+                tracing::info!(cluster = cluster_id, "bootstrapped a new cluster");
                 return Ok((Founding::new_cluster(cluster_id.clone(), directory_id.clone(), level), Vec::new()));
             }
             Step::Join { address, cluster_id } => match calls::join(&env.network, &address, &cluster_id, &me, endpoints).await {

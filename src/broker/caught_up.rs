@@ -1,4 +1,4 @@
-//! Decides whether this broker has caught up once since its start, so that the next one may be restarted.
+//! Implements the `/caught-up` check: whether this broker has caught up since it started, so that a rolling restart can move on to the next broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,9 @@ use crate::machine::controller::Scope;
 use crate::raft::Node;
 use crate::replica::ReplicaSet;
 
-/// After this long, leaderless and offline partitions no longer count. They cannot catch up, and one of them must not
-/// take all brokers out of a load balancer.
+/// How long after startup leaderless and offline partitions fail the check. They cannot catch up, and a single such partition must not take every broker out of a load balancer.
 const UNAVAILABLE_COUNTS_FOR: Duration = Duration::from_secs(60);
-/// How long an older leader, which reports no offsets, may still list a restarted replica as in sync.
+/// How long a leader may still list a restarted replica as in sync. Used only for leaders that run an older version and do not report their offsets.
 const IN_SYNC_IS_STALE_FOR: Duration = Duration::from_secs(3);
 
 pub(super) struct CaughtUp {
@@ -26,8 +25,7 @@ pub(super) struct CaughtUp {
     controller: Arc<ControllerHandle>,
     replicas: Arc<ReplicaSet>,
     started: Instant,
-    /// The groups that were not seen in sync yet, each with the first high watermark that its leader has reported.
-    /// Under load, all may never be in sync at the same moment.
+    /// The partitions that have not been seen in sync yet, each with the first high watermark reported by its leader. Partitions are tracked individually because, under load, they may never all be in sync at the same moment.
     pending: Mutex<BTreeMap<PartitionId, Option<Offset>>>,
 }
 
@@ -48,10 +46,10 @@ impl CaughtUp {
         }
     }
 
-    /// The error says what is still behind.
+    /// Checks whether all replicas have caught up. The error reports how many are still behind and names one of them.
     pub(super) async fn check(&self) -> Result<(), String> {
         let mut left = self.pending.lock().await;
-        // The in-sync replicas that a leader announces may date from before a quick restart.
+        // The ISR that a leader announces may predate a quick restart of this broker, so also compare offsets with the leader.
         let mut leaders = RemoteOffsets::default();
         leaders.track(&left.iter().filter(|(_, target)| target.is_none()).map(|(id, _)| *id).collect());
         leaders.refresh(&self.node, &self.controller).await;
@@ -89,13 +87,13 @@ impl CaughtUp {
         }
         let (Some(replica), Some(_)) = (self.replicas.get(id), self.node.told_leader(id)) else { return is_late };
 
-        // A replica that replaces a lost one votes only once it is filled.
+        // A replica that replaces a lost one becomes a voter only after it has caught up.
         let is_voter =
             matches!(replica.group().members().voters.as_slice(), [voters] if voters.contains(&replica.group().me()));
         is_voter && self.controller.read(|it| it.holders(id).contains(&me)) && !self.node.behind(id).contains(&me)
     }
 
-    /// Whether this broker votes in the controller's group, or is not going to. Its start has waited for that log.
+    /// Returns whether this broker is a voter in the controller group, or is not expected to become one. Startup has already waited for the controller log to catch up.
     fn has_controller_role(&self, is_late: bool) -> bool {
         let group = self.controller.group();
         let members = group.members();

@@ -1,4 +1,4 @@
-//! The cluster's metrics, counted whenever `/metrics` is read.
+//! Collects the cluster metrics on each scrape of `/metrics`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::raft::Node;
 use crate::replica::{Replica, ReplicaSet};
 
 fn count(of: usize) -> u64 {
-    u64::try_from(of).expect("a count fits")
+    u64::try_from(of).expect("a count fits in u64")
 }
 
 /// Counts brokers, leaders and replicas.
@@ -31,6 +31,7 @@ impl ClusterCounter {
         let open = self.replicas.open();
         let (led, others): (Vec<_>, Vec<_>) = open.iter().partition(|replica| replica.term().is_some());
         let leaderless = others.iter().filter(|it| node.leader(it.id()).is_none()).count();
+
         let lacks = |replica: &&&Arc<Replica>| {
             let id = replica.id();
             let behind = node.behind(id);
@@ -44,6 +45,7 @@ impl ClusterCounter {
         let is_moving = |replica: &&&Arc<Replica>| {
             self.controller.read(|controller| controller.pending_move(replica.id()).is_some())
         };
+
         let lag = node
             .lag()
             .into_iter()
@@ -51,6 +53,7 @@ impl ClusterCounter {
         let (suspicions, elections) = node.counted();
         let heard: BTreeSet<BrokerId> = brokers.iter().copied().filter(|broker| is_heard(*broker)).collect();
         let peers = brokers.iter().filter(|broker| **broker != node.me()).map(|broker| (broker.0, is_heard(*broker)));
+
         self.metrics.show_cluster(ClusterFigures {
             peers: peers.collect(),
             brokers: count(brokers.len()),
@@ -68,7 +71,7 @@ impl ClusterCounter {
         });
     }
 
-    /// A move that was asked for has replicas to go back to. One that makes up for a lost replica has none.
+    /// Returns whether a partition is rebuilding a lost replica. Unlike a requested reassignment, a rebuild has no original replicas to roll back to.
     fn is_rebuilding(&self, id: PartitionId) -> bool {
         self.controller.read(|controller| {
             controller.pending_move(id).is_some_and(|moving| {
@@ -77,7 +80,7 @@ impl ClusterCounter {
         })
     }
 
-    /// Counts the topics and partitions of the whole cluster, and no other figure.
+    /// Returns the cluster-wide topic and partition counts. All other fields are left at their defaults.
     fn count_all_partitions(&self, heard: &BTreeSet<BrokerId>) -> ClusterFigures {
         let (mut figures, mut with_majority) = (ClusterFigures::default(), Vec::new());
         self.controller.read(|controller| {
@@ -86,7 +89,7 @@ impl ClusterCounter {
                 figures.partitions += count(topic.partitions.len());
                 let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex);
                 let ids = indexes.map(|partition| PartitionId { topic: topic.id, partition });
-                // A leader goes on claiming a partition whose majority is away, though it serves nothing.
+                // A leader keeps claiming a partition after a majority of its voters go offline, although it can no longer serve it.
                 with_majority.extend(ids.filter(|id| !lacks_majority(controller, *id, heard)));
             }
         });

@@ -1,5 +1,4 @@
-//! Ends the broker when its data directory has gone away, with its volume or because something removed it. The open
-//! files could still be written, and all of it would be lost.
+//! Terminates the broker if its data directory disappears, because the volume was unmounted or the directory was deleted. Writes to the open files would still succeed, but the data would be lost.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -14,10 +13,10 @@ use crate::log::journal::JOURNAL;
 use crate::raft::Flusher;
 use crate::raft::blocking::on_disk;
 
-/// How often the directory is checked. What is acknowledged in between is lost.
+/// How often the data directory is checked. Writes acknowledged between its removal and the detection are lost.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Runs until `stop` turns true. A broker whose data directory has gone ends like one whose disk has failed.
+/// Watches the data directory until `stop` becomes true. A missing directory is handled like a disk failure.
 pub(super) async fn run(
     data_dir: PathBuf,
     disk: Arc<dyn Disk>,
@@ -29,13 +28,12 @@ pub(super) async fn run(
         () = stopped(&mut stop) => {}
         why = gone(&disk) => {
             let directory = data_dir.display();
-            flusher.die(format!("the data directory {directory} has gone away: {why}"));
+            flusher.die(format!("the data directory {directory} has disappeared: {why}"));
         }
     }
 }
 
-/// Waits until the data directory is gone, and returns the evidence. It has to be missing twice: a file that is renamed
-/// while its directory is listed may be missing under either name.
+/// Waits until the data directory disappears, and returns the reason. Two consecutive checks must fail, because a directory listing can miss a file that is being renamed.
 async fn gone(disk: &Arc<dyn Disk>) -> String {
     let mut was_missing = false;
     loop {
@@ -44,17 +42,17 @@ async fn gone(disk: &Arc<dyn Disk>) -> String {
         match on_disk(disk, Lane::Read, move || missing(looked_at.as_ref())).await {
             Ok(Some(why)) if was_missing => return why,
             Ok(missing) => was_missing = missing.is_some(),
-            // The broker is ending.
+            // The broker is shutting down.
             Err(_) => std::future::pending().await,
         }
     }
 }
 
-/// Returns why a data directory counts as gone, if it does. The tasks that read and write meet all other errors.
+/// Returns the reason if the data directory appears to be gone. Other I/O errors are left to the tasks that read and write files.
 fn missing(disk: &dyn Disk) -> Option<String> {
     match disk.list("") {
         Ok(names) if names.iter().any(|entry| entry.name == JOURNAL) => None,
-        Ok(_) => Some(format!("there is no {JOURNAL} in it")),
+        Ok(_) => Some(format!("{JOURNAL} is missing")),
         Err(error) => {
             let is_gone = matches!(
                 error.kind(),

@@ -1,4 +1,4 @@
-//! What a broker is given to reach disk, network, time and randomness.
+//! The broker's external dependencies: disk, network, clock and randomness.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,38 +12,38 @@ use crate::machine::groups::shard::GroupShard;
 use crate::net::Network;
 use crate::raft::FatalHook;
 
-/// Everything that a broker touches outside itself.
+/// The external dependencies of a broker. Tests and the simulation replace them with fakes.
 #[derive(Clone)]
 pub struct Env {
     /// The data directory.
     pub disk: Arc<dyn Disk>,
-    /// Listeners and connections.
+    /// The network used to open listeners and connections.
     pub network: Arc<dyn Network>,
-    /// The time of day.
+    /// The wall clock.
     pub clock: Arc<dyn Clock>,
-    /// The seed of all randomness.
+    /// The seed for all random number generators.
     pub seed: u64,
-    /// The kernel's boot id. If it has changed since the last run, unsynced writes are gone.
+    /// The kernel's boot id. If it has changed since the last run, unsynced writes are lost.
     pub boot_id: String,
-    /// Ends the process with exit code 74 when a sync has failed.
+    /// The hook that exits the process with code 74 after a failed sync.
     pub fatal: FatalHook,
-    /// The faults that a simulation puts between the group coordinators and their logs; `None` otherwise.
+    /// The faults that a simulation injects between the group coordinators and their logs. `None` outside of simulations.
     pub tamper: Option<Arc<dyn Tamper<GroupShard>>>,
-    /// The bug that a simulation plants; none otherwise.
+    /// The bugs planted by a simulation. Empty outside of simulations.
     pub flaws: Flaws,
 }
 
-/// Sizes and times that no operator sets. Tests make them small, so that what is rare happens all the time.
+/// Internal sizes and timeouts that are not configurable by operators. Tests reduce them so that rare events happen often.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Tuning {
-    /// The size of each file of the write-ahead log, up to the default. With 0, each log syncs its own files.
+    /// The size of each WAL file, capped at the default. 0 disables the WAL, so that each log syncs its own segments.
     pub wal_file_bytes: u64,
-    /// For how long a partition is idle before its Raft core rests.
+    /// How long a partition must be idle before its Raft core hibernates.
     pub rest_after: Duration,
-    /// The time between two rounds of compaction; not 0.
+    /// The interval between compaction checks. Must not be 0.
     pub compaction_round: Duration,
-    /// For how long a replica that has cleaned keeps its Raft log for others that have not.
+    /// How long a replica keeps its Raft log after compacting, for the benefit of replicas that have not compacted yet.
     pub cut_patience: Duration,
 }
 

@@ -1,11 +1,11 @@
-//! Why a broker did not start.
+//! The error type for broker startup and shutdown.
 
 use super::identity::IdentityError;
 use crate::log::journal::JournalError;
 use crate::raft::StartError;
 use crate::raft::blocking::DiskStopped;
 
-/// Why a broker did not start.
+/// An error that prevents a broker from starting or from shutting down cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
     /// The data directory cannot be used.
@@ -17,23 +17,23 @@ pub enum BrokerError {
     /// The controller's log or group cannot be used.
     #[error("open the controller: {0}")]
     Controller(String),
-    /// There is no cluster for this broker.
+    /// The broker cannot bootstrap, join or rejoin a cluster.
     #[error("{0}")]
     Cluster(String),
-    /// A certificate or a secret cannot be used, or a port would be open.
+    /// A certificate or secret is unusable, or a port would be exposed without authentication.
     #[error("{0}")]
     Security(String),
     /// A listener could not be opened.
     #[error("listen on {address} for {what}: {source}")]
     Listen {
-        /// The address.
+        /// The address to listen on.
         address: String,
-        /// What for.
+        /// The purpose of the listener, such as "Kafka clients".
         what: &'static str,
-        /// The cause.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// The disk stopped during the start.
+    /// The disk's worker threads have stopped.
     #[error(transparent)]
     Disk(#[from] DiskStopped),
 }

@@ -1,8 +1,6 @@
-//! The metrics of consumer groups, counted whenever `/metrics` is read.
+//! Collects consumer group metrics on each scrape of `/metrics`.
 //!
-//! No coordinator waits for this, and no idle partition is woken. Each coordinator counts its groups and members
-//! between two of its turns. Offsets are read from committed state, and their lag from the published high watermarks:
-//! of the replicas here, or else of other brokers.
+//! Collection never blocks a coordinator or wakes a hibernating partition. Each coordinator counts its groups and members between two batches of requests. Offsets are read from the committed state. Lag is computed from the published high watermarks, which come from local replicas where possible and from other brokers otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,15 +25,15 @@ use crate::raft::Node;
 use crate::replica::ReplicaSet;
 use crate::replica::watermarks::Watermarks;
 
-/// Pairs of a group and a topic that are shown: the first ones by name, so that they are always the same.
+/// The maximum number of (group, topic) pairs exported. The first pairs by name are chosen, so that the selection is stable.
 const SHOWN_MAX: usize = 1000;
-/// A group with a longer name is not shown, since each series repeats it. Clients' own names have the same limit.
+/// Groups with longer names are not exported, because every series repeats the name. Client names have the same limit.
 const NAME_BYTES_MAX: usize = 255;
-/// Keys that are read in one step, with the coordinator's state locked.
+/// The number of keys read each time the coordinator's state is locked.
 const KEYS_AT_ONCE: usize = 1024;
-/// The first key behind those of offsets.
+/// The smallest key that sorts after all offset commit keys.
 const BEHIND_OFFSETS: [u8; 2] = [0, 2];
-/// States that are shown even if no group is in them.
+/// The group states that are exported even if no group is in them.
 const STATES: [&str; 6] = [
     classic::State::Empty.name(),
     classic::State::Preparing.name(),
@@ -44,10 +42,10 @@ const STATES: [&str; 6] = [
     consumer::State::Assigning.name(),
     consumer::State::Reconciling.name(),
 ];
-/// How long a coordinator may take to count its groups, between two turns. After that its last count is shown.
+/// How long to wait for a coordinator to count its groups. On timeout, its previous counts are exported.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Counts groups.
+/// Collects the consumer group metrics.
 pub(super) struct GroupCounter {
     pub(super) coordinators: Arc<GroupCoordinators>,
     pub(super) controller: Arc<ControllerHandle>,
@@ -55,7 +53,7 @@ pub(super) struct GroupCounter {
     pub(super) metrics: Arc<Metrics>,
     node: Arc<Node>,
     remote: Mutex<RemoteOffsets>,
-    /// Each coordinator's last count. Requests wait for each other here, so that only one walk runs.
+    /// The previous counts of each coordinator. The lock also serializes concurrent scrapes, so that only one offset scan runs at a time.
     pub(super) last: Mutex<BTreeMap<PartitionId, Census>>,
 }
 
@@ -89,7 +87,7 @@ impl GroupCounter {
         self.metrics.show_groups(figures);
     }
 
-    /// Returns how far the groups have read, and no other figure.
+    /// Returns the committed offsets and lag of all groups. The state and member counts are left empty.
     pub(super) async fn positions(&self) -> GroupFigures {
         let mut remote = self.remote.lock().await;
         remote.refresh(&self.node, &self.controller).await;
@@ -101,13 +99,13 @@ impl GroupCounter {
         self.walk(&remote).await.0
     }
 
-    /// Whether the replica here has a current high watermark: it neither lags nor is being filled.
+    /// Returns whether the local replica has an up-to-date high watermark, that is, it is neither lagging nor being rebuilt.
     fn is_in_sync(&self, id: PartitionId) -> bool {
         let me = self.node.me();
         !self.node.behind(id).contains(&me) && self.controller.read(|controller| controller.holders(id).contains(&me))
     }
 
-    /// Returns the positions, and the partitions whose offsets must come from other brokers.
+    /// Scans all committed offsets. Returns the group positions, and the partitions whose high watermarks must be fetched from other brokers.
     async fn walk(&self, remote: &RemoteOffsets) -> (GroupFigures, BTreeSet<PartitionId>) {
         let (mut walk, mut needed) = (Walk::new(SHOWN_MAX), BTreeSet::new());
         for id in self.coordinators.ids() {
@@ -141,7 +139,7 @@ impl GroupCounter {
     }
 }
 
-/// The counts of one coordinator.
+/// The number of groups in each state and the number of members, for one coordinator.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Census {
     states: BTreeMap<&'static str, u64>,
@@ -149,16 +147,16 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// Has a coordinator count its groups. Returns `None` if it is gone or too busy.
+    /// Requests the group counts from a coordinator. Returns `None` if the coordinator has stopped or does not respond in time.
     async fn ask(coordinators: &GroupCoordinators, id: PartitionId) -> Option<Self> {
         let (tell, told) = oneshot::channel();
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
-            // The receiver is gone if this took too long.
+            // The send fails if the caller has already timed out.
             let _ = tell.send(Self::of(turn.shard));
             turn.out.answer(ticket, ErrorCode::NONE);
         });
         let asked = async {
-            // Whether this turn's records are committed does not matter.
+            // Ignore the result: the counts are useful even if the coordinator fails to commit its current batch.
             drop(coordinators.ask(id, false, work).await);
             told.await.ok()
         };
@@ -169,29 +167,29 @@ impl Census {
         let mut census = Self::default();
         for (state, members) in shard.sizes() {
             *census.states.entry(state).or_default() += 1;
-            census.members += u64::try_from(members).expect("a count fits");
+            census.members += u64::try_from(members).expect("a count fits in u64");
         }
         census
     }
 }
 
-/// A walk through the committed offsets of all coordinators, in steps.
+/// An incremental scan over the committed offsets of all coordinators.
 #[derive(Debug)]
 struct Walk {
     shown_max: usize,
     shown: BTreeMap<(Text, Text), GroupPosition>,
     left_out: u64,
-    /// The last key that was looked at.
+    /// The last key scanned.
     at: Option<Box<[u8]>>,
     pair: Option<Pair>,
 }
 
-/// The pair of a group and a topic that a walk is at.
+/// The (group, topic) pair that the scan is currently accumulating.
 #[derive(Debug)]
 struct Pair {
-    /// The common prefix of its offsets' keys.
+    /// The key prefix shared by all committed offsets of this pair.
     prefix: Box<[u8]>,
-    /// Both names and the topic's id; `None` if the pair is not shown.
+    /// The group name, topic name and topic id, or `None` if the pair is not exported.
     shown: Option<(Text, Text, TopicId)>,
     position: GroupPosition,
 }
@@ -201,12 +199,12 @@ impl Walk {
         Self { shown_max, shown: BTreeMap::new(), left_out: 0, at: None, pair: None }
     }
 
-    /// Begins with the next coordinator's offsets.
+    /// Resets the scan position before scanning the next coordinator.
     fn begin(&mut self) {
         (self.at, self.pair) = (None, None);
     }
 
-    /// Reads the next keys. Returns `false` after the last ones.
+    /// Scans up to `keys_max` more keys. Returns `false` when no keys remain.
     fn go_on(
         &mut self,
         values: &LastValues,
@@ -228,7 +226,7 @@ impl Walk {
                 let Ok(Key::Offset(of)) = decode_key(key) else { continue };
                 self.pair = Some(self.pair(prefix, of.group, of.topic, &topic));
             }
-            let pair = self.pair.as_mut().expect("it was just made");
+            let pair = self.pair.as_mut().expect("the pair was set above");
             pair.add(PartitionIndex(i32::from_be_bytes(*partition)), value, &mut marks);
         }
         self.at = last.map(Into::into);
@@ -243,14 +241,14 @@ impl Walk {
         let names = (group, topic);
         let is_full = self.shown.len() >= self.shown_max;
         let is_past = is_full && self.shown.last_key_value().is_none_or(|(last, _)| *last < names);
-        // Offsets of a deleted topic are forgotten soon.
+        // Skip deleted topics without counting them as omitted, because their offsets expire soon.
         let fits = id.is_some() && !is_past && names.0.len() <= NAME_BYTES_MAX;
         self.left_out += u64::from(id.is_some() && !fits);
         let shown = id.filter(|_| fits).map(|id| (names.0, names.1, id));
         Pair { prefix: prefix.into(), shown, position: GroupPosition::default() }
     }
 
-    /// Ends the present pair and keeps its figures.
+    /// Finishes the current (group, topic) pair and stores its totals.
     fn end_pair(&mut self) {
         let Some(Pair { shown: Some((group, topic, _)), position, .. }) = self.pair.take() else { return };
         if position.partitions == 0 {
@@ -279,7 +277,7 @@ impl Pair {
     ) {
         let Some((_, _, topic)) = self.shown else { return };
         let Ok(committed) = Committed::decode(value) else { return };
-        // The offset is of a deleted topic with the same name.
+        // Skip offsets committed for a deleted topic that had the same name.
         if committed.topic.is_some_and(|of| of != topic) {
             return;
         }
@@ -318,7 +316,7 @@ mod tests {
         values.put(&key, Some(&committed.encode()));
     }
 
-    /// Every partition holds the records from 100 to 1000, but for partition 9, which is not here.
+    /// Returns watermarks for offsets 100 to 1000 for every partition except 9, which has no local replica.
     fn marks(id: PartitionId) -> Option<Watermarks> {
         let marks = Watermarks { high_watermark: Offset(1000), log_start: Offset(100), ..Default::default() };
         (id.topic == TOPIC && id.partition.0 != 9).then_some(marks)
@@ -342,11 +340,11 @@ mod tests {
         let mut values = LastValues::default();
         put(&mut values, "readers", "a", 0, 400, Some(TOPIC));
         put(&mut values, "readers", "a", 1, 990, None);
-        // Below log start, ahead of a log that lost its end, and of a partition that is not here.
+        // Offsets below the log start offset, past the end of a truncated log, and for a partition without a local replica.
         put(&mut values, "readers", "b", 0, 30, Some(TOPIC));
         put(&mut values, "readers", "b", 1, 1_000_000, Some(TOPIC));
         put(&mut values, "readers", "b", 9, 7, Some(TOPIC));
-        // No offset, another topic of the same name, a topic that is gone.
+        // An offset of -1, an offset for an earlier topic with the same name, and an offset for a deleted topic.
         put(&mut values, "idle", "a", 0, -1, Some(TOPIC));
         put(&mut values, "idle", "b", 0, 5, Some(TopicId([2; 16])));
         put(&mut values, "idle", "gone", 0, 5, None);

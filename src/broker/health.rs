@@ -1,4 +1,4 @@
-//! The admin port: metrics and health checks.
+//! Starts the admin port and implements its metrics and health checks.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -26,7 +26,7 @@ use crate::raft::liveness::SUSPECT_AFTER;
 use crate::raft::{Flusher, Node};
 use crate::security::Security;
 
-/// How long a starting broker waits to learn which brokers lead, and how often it checks. An election takes less.
+/// How long a starting broker waits to learn the partition leaders. This is longer than an election takes.
 const HEAR_WITHIN: Duration = Duration::from_secs(1);
 const HEAR_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
@@ -45,7 +45,7 @@ struct Probe {
 impl Health for Probe {
     fn healthy(&self) -> Result<(), String> {
         if self.flusher.is_dead() {
-            Err("the disk has failed or is gone: the broker is stopping".to_owned())
+            Err("the disk has failed or disappeared: the broker is stopping".to_owned())
         } else {
             Ok(())
         }
@@ -110,15 +110,15 @@ impl Probe {
     }
 }
 
-/// The admin port, while it is served.
+/// A running admin port.
 pub(super) struct AdminPort {
     pub(super) address: SocketAddr,
-    /// Whether it listens on loopback alone.
+    /// Whether the port listens only on a loopback address.
     pub(super) is_local: bool,
     pub(super) console: Arc<OnceLock<Console>>,
 }
 
-/// Serves the admin port, and keeps the history that the console shows, if such a port is configured.
+/// Starts the OTLP exporter and the admin port, if they are configured. With an admin port, also starts sampling the metrics history that the console displays.
 pub(super) async fn start_admin(
     config: &Config,
     clock: &Arc<dyn Clock>,
@@ -129,6 +129,7 @@ pub(super) async fn start_admin(
     partitions.metrics.history().begin(clock.now().0);
     let probe = Arc::new(Probe::new(partitions, security, stopping.clone()));
     super::otlp::start(config, security, partitions, Arc::<Probe>::clone(&probe), stopping.clone());
+
     let Some(address) = &config.admin.listen else { return Ok(None) };
     let address = address.to_string();
     let listener = security.admin_network.listen(&address).await.map_err(|source| BrokerError::Listen {
@@ -139,6 +140,7 @@ pub(super) async fn start_admin(
     let bound = listener.local_addr();
     let is_local = !listener.is_public() && bound.ip().to_canonical().is_loopback();
     let port = AdminPort { address: bound, is_local, console: Arc::clone(&probe.console) };
+
     partitions.tasks.spawn(history::keep(GroupCounter::of(partitions), Arc::clone(clock)));
     let metrics = Arc::clone(&partitions.metrics);
     let mut stop = stopping;
@@ -151,9 +153,9 @@ pub(super) async fn start_admin(
     Ok(Some(port))
 }
 
-/// Waits until this broker knows the leader of each partition with a live replica; for a second at most, since some
-/// may have no leader. Clients that came earlier would hear that there is none, and retry only after a second. If
-/// their connection is refused, they ask another broker.
+/// Waits until this broker knows the leader of every partition that has a live replica. Gives up after one second, because some partitions may be leaderless.
+///
+/// A client that connected earlier would see leaderless partitions and back off for a second. A client whose connection is refused tries another broker instead.
 pub(super) async fn hear_of_leaders(node: &Node, controller: &ControllerHandle) {
     let lives = |replica: &ReplicaId| !node.is_silent_for(replica.broker, SUSPECT_AFTER);
     let knows = || {

@@ -1,4 +1,4 @@
-//! Takes the samples that a broker remembers for an hour.
+//! Samples request rates and consumer lag for the broker's one-hour metrics history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use crate::clock::Clock;
 
 const RATES_EVERY: Duration = Duration::from_secs(10);
 const LAGS_EVERY: Duration = Duration::from_secs(30);
-/// With very many offsets, counting lag takes long. The next count waits so many times as long.
+/// Computing lag is slow with very many committed offsets, so the delay until the next sample is this multiple of the time the last one took.
 const LAGS_REST: u32 = 200;
 
-/// Runs until it is dropped.
+/// Records samples periodically until the future is dropped.
 pub(super) async fn keep(groups: GroupCounter, clock: Arc<dyn Clock>) {
     let metrics = &groups.metrics;
     let rates = async {

@@ -1,13 +1,8 @@
-//! Whose data directory this is, and how the broker's last run on it ended.
+//! Manages the files that identify a data directory and record how the broker's last run ended.
 //!
-//! `identity.toml` is written when a broker first uses the directory, and again whenever its format changes.
-//! `life.toml` is replaced at each start and stop. It says under which boot of the kernel the broker ran, and whether
-//! it stopped cleanly. A directory with `topics/` or a journal but without an identity never gets a new one: something
-//! was lost, and starting over would lose the rest.
+//! `identity.toml` is written when a broker first uses the directory, and rewritten whenever the format version changes. `life.toml` is replaced at every startup and shutdown. It records the kernel's boot id and whether the broker shut down cleanly. A directory that contains `topics/` or a journal but no identity is never reinitialized: files have been lost, and starting over would lose the remaining data.
 //!
-//! A disk that has failed may take no more bytes. So while a broker runs, a synced file beside `life.toml` already says
-//! that this run has failed, and only has to be renamed. A start under the same kernel finds the new name, even if the
-//! device never received it. Under another kernel the page cache counts as lost anyway.
+//! A failed disk may not accept any more writes. A running broker therefore keeps a synced failure record next to `life.toml`, so that recording a failure only takes a rename. If the machine has not rebooted, the next start sees the rename even if it never reached the device. After a reboot, the page cache is considered lost anyway.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -21,18 +16,16 @@ use crate::machine::controller::Level;
 use crate::machine::controller::brokers::FOUNDER;
 use crate::sync::{Mutex, order};
 
-/// The newest format of a data directory that this binary reads and writes. A directory's format is the level of what
-/// may be in it.
+/// The newest data directory format that this binary can read and write. The format version is the highest cluster version whose data the directory may contain.
 pub const FORMAT_VERSION: u32 = Level::NEWEST.0;
-/// Added to the stored format while the write-ahead log may have records. Versions without one then refuse to start:
-/// they would cut off what it has acknowledged.
+/// Added to the stored format version while the WAL may contain records. Releases without a WAL then refuse to start, instead of discarding acknowledged writes.
 const WITH_WAL: u32 = 1000;
 
-/// What to do about an identity that is lost.
-const PUT_BACK: &str = "put back a copy of it; nothing else says which broker this is. Unless the last stop was clean, \
-                        add 1000 to a format_version below that, so that the write-ahead log is replayed";
+/// The advice printed when `identity.toml` is missing or corrupt.
+const PUT_BACK: &str = "restore it from a backup; no other file identifies this broker. Unless the last shutdown was \
+    clean, add 1000 to format_version if it is below 1000, so that the write-ahead log is replayed";
 
-/// No file of this module is larger.
+/// The maximum size of the files that this module reads.
 const FILE_BYTES_MAX: usize = 64 << 10;
 const IDENTITY: &str = "identity.toml";
 const ANNOUNCED: &str = "arriving.toml";
@@ -40,61 +33,61 @@ const LIFE: &str = "life.toml";
 const LIFE_NEW: &str = "life.toml.new";
 const LOCK: &str = "LOCK";
 
-/// Why a data directory cannot be used.
+/// An error that makes a data directory unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// Another process uses it.
+    /// Another process has locked the directory.
     #[error("the data directory is in use by another process (its LOCK file is held)")]
     InUse,
-    /// It is of a newer version.
+    /// The directory was written by a newer version of Ottla.
     #[error(
-        "the data directory has format {found}; this binary knows formats up to {FORMAT_VERSION}: use a newer ottla"
+        "the data directory has format {found}; this binary supports formats up to {FORMAT_VERSION}: use a newer ottla"
     )]
     TooNew {
-        /// The directory's format.
+        /// The format version of the directory.
         found: u32,
     },
-    /// It belongs to another broker.
+    /// The directory belongs to another broker.
     #[error("the data directory belongs to broker {found}, but broker.id is {configured}")]
     OtherBroker {
-        /// The directory's broker.
+        /// The broker id stored in the directory.
         found: BrokerId,
-        /// The configured one.
+        /// The broker id in the configuration.
         configured: BrokerId,
     },
-    /// It belongs to another cluster.
+    /// The directory belongs to another cluster.
     #[error("the data directory belongs to cluster {found:?}, but cluster.name is {configured:?}")]
     OtherCluster {
-        /// The directory's cluster name.
+        /// The cluster name stored in the directory.
         found: String,
-        /// The configured one.
+        /// The cluster name in the configuration.
         configured: String,
     },
-    /// Data without an identity.
+    /// The directory contains data but no identity file.
     #[error(
-        "the data directory holds {what} but no {IDENTITY}: it is damaged and is not founded anew; run `ottla repair`"
+        "the data directory contains {what} but no {IDENTITY}: refusing to reinitialize a corrupt directory; run `ottla repair`"
     )]
     Lost {
-        /// What was found.
+        /// A description of the data that was found.
         what: &'static str,
     },
-    /// A file that cannot be read.
-    #[error("{file} in the data directory is damaged: {reason}; run `ottla repair`")]
+    /// A file cannot be parsed.
+    #[error("{file} in the data directory is corrupt: {reason}; run `ottla repair`")]
     Damaged {
-        /// The file.
+        /// The file name.
         file: &'static str,
-        /// What is wrong.
+        /// The parse error.
         reason: String,
     },
-    /// Its format is being raised already.
-    #[error("another upgrade is under way")]
+    /// Another task is already changing the directory's format version.
+    #[error("another upgrade is in progress")]
     Busy,
-    /// The operating system's error.
+    /// An I/O operation failed.
     #[error("{doing}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         doing: &'static str,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -102,17 +95,17 @@ pub enum IdentityError {
 /// A data directory's identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The format of everything in the directory.
+    /// The on-disk format version of the directory.
     pub format_version: u32,
-    /// The cluster's id: 22 characters, as Kafka prints it.
+    /// The cluster id, in Kafka's 22-character format.
     pub cluster_id: String,
     /// The cluster's configured name.
     pub cluster_name: String,
     /// The broker's id.
     pub broker_id: i32,
-    /// The directory's own id: a copied or replaced disk is noticed by it.
+    /// The unique id of this directory, used to detect a copied or replaced disk.
     pub directory_id: String,
-    /// The incarnation of this broker's replica of the controller's group. The broker that created the cluster has 1.
+    /// The incarnation of this broker's controller replica. It is 1 on the broker that bootstrapped the cluster.
     #[serde(default = "founder")]
     pub controller_incarnation: u64,
 }
@@ -122,39 +115,39 @@ const fn founder() -> u64 {
 }
 
 impl Identity {
-    /// The directory's id as bytes: the low 128 bits of its text.
+    /// Returns the directory id as 16 bytes: the low 128 bits of the base64 string.
     #[must_use]
     pub fn directory(&self) -> [u8; 16] {
         directory(&self.directory_id)
     }
 }
 
-/// A directory's id as bytes: the low 128 bits of its text.
+/// Decodes a base64 directory id and returns its low 128 bits.
 #[must_use]
 pub fn directory(id: &str) -> [u8; 16] {
     let mut bits = 0u128;
     for character in id.bytes() {
         let letter = BASE64_URL.iter().position(|it| *it == character);
-        bits = (bits << 6) | u128::from(letter.map_or(0, |at| u8::try_from(at).expect("64 letters")));
+        bits = (bits << 6) | u128::from(letter.map_or(0, |at| u8::try_from(at).expect("a base64 digit fits in u8")));
     }
     bits.to_be_bytes()
 }
 
-/// The identity that an empty data directory gets.
+/// The identity with which an empty data directory is initialized.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Founding {
     /// The cluster's id.
     pub cluster_id: String,
-    /// The directory's own id.
+    /// The unique id of the directory.
     pub directory_id: String,
-    /// The incarnation of this broker's replica of the controller's group.
+    /// The incarnation of this broker's controller replica.
     pub controller: Incarnation,
-    /// The cluster's level.
+    /// The cluster version.
     pub level: Level,
 }
 
 impl Founding {
-    /// Returns the identity of a cluster's first broker. `level` is the highest that all seeds know.
+    /// Returns the identity for the broker that bootstraps a cluster. `level` is the highest cluster version that all seeds support.
     pub(super) const fn new_cluster(cluster_id: String, directory_id: String, level: Level) -> Self {
         Self { cluster_id, directory_id, controller: FOUNDER, level }
     }
@@ -164,24 +157,24 @@ impl Founding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LifeState {
-    /// The broker runs, or ended without a clean stop.
+    /// The broker is running, or exited without a clean shutdown.
     Running,
-    /// It stopped cleanly: all logs are synced and have a checkpoint at their ends.
+    /// The broker shut down cleanly: every log is synced and has a checkpoint at its end.
     Clean,
-    /// A sync failed: what the page cache shows may not be on the device.
+    /// A sync failed, so data in the page cache may not be on the device.
     Failed,
 }
 
 /// The record of the broker's last run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastRun {
-    /// The state of that run.
+    /// The state in which the run was last recorded.
     pub state: LifeState,
-    /// The kernel's boot id during the run: after another boot, unsynced writes are gone.
+    /// The kernel's boot id during the run. If the machine has rebooted since, unsynced writes are lost.
     pub boot_id: String,
 }
 
-/// The id of a directory whose broker has not joined a cluster yet.
+/// The contents of `arriving.toml`: the directory id of a broker that has not joined a cluster yet.
 #[derive(Debug, Serialize, Deserialize)]
 struct Announced {
     directory_id: String,
@@ -190,23 +183,23 @@ struct Announced {
 /// An opened data directory.
 pub struct DataDir {
     disk: Arc<dyn Disk>,
-    /// Whose directory it is.
+    /// The broker and cluster that the directory belongs to.
     pub identity: Identity,
-    /// How the last run ended; `None` if this is the first.
+    /// How the last run ended, or `None` if this is the first run.
     pub last_life: Option<LastRun>,
-    /// Held while the record of this run is changed.
+    /// The state of the failure record. The lock is held while `life.toml` is updated.
     failure: Mutex<Failure, order::Life>,
     is_raising: AtomicBool,
     _lock: Box<dyn std::any::Any + Send + Sync>,
 }
 
-/// Whether the record can still come to say that this run has failed.
+/// The state of the pre-written record that marks the current run as failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Failure {
-    /// There is nothing to record: `life.toml` is about an earlier run or a clean stop.
+    /// No failure record is needed, because `life.toml` describes an earlier run or a clean shutdown.
     #[default]
     Unwritten,
-    /// The record of a failure lies ready as [`LIFE_NEW`].
+    /// The failure record is written to [`LIFE_NEW`] and only needs to be renamed.
     Ready,
     /// The failure was recorded.
     Told,
@@ -216,20 +209,19 @@ fn io_error(doing: &'static str) -> impl Fn(io::Error) -> IdentityError {
     move |source| IdentityError::Io { doing, source }
 }
 
-/// A data directory that an offline command has locked, and what is wrong with its own files.
+/// A data directory locked by an offline command, with the problems found in `identity.toml` and `life.toml`.
 pub struct Inspected {
-    /// Files that cannot be read or are missing, and what to do about each.
+    /// One message for each missing or corrupt file, including how to fix it.
     pub problems: Vec<String>,
-    /// Whether the record of the last run cannot be read. After [`replace_life`] the next start reads back what it
-    /// must.
+    /// Whether `life.toml` is corrupt. After [`replace_life`] replaces the file, the next start runs crash recovery.
     pub life_is_damaged: bool,
     _lock: Box<dyn std::any::Any + Send + Sync>,
 }
 
-/// Locks a data directory and checks its identity. Writes nothing.
+/// Locks a data directory and checks its identity, without modifying it.
 ///
 /// # Errors
-/// [`IdentityError::InUse`] while a broker runs on it. If the disk fails, or a newer version has written the directory.
+/// Returns [`IdentityError::InUse`] if a broker is running on the directory. Also fails on a disk error, or if a newer version wrote the directory.
 pub fn inspect(disk: &Arc<dyn Disk>) -> Result<Inspected, IdentityError> {
     let lock = lock(disk)?;
     let mut problems = Vec::new();
@@ -240,7 +232,7 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> Result<Inspected, IdentityError> {
         Ok(Some(_)) => {}
         Ok(None) => problems.push(format!("{IDENTITY} is missing: {PUT_BACK}")),
         Err(IdentityError::Damaged { reason, .. }) => {
-            problems.push(format!("{IDENTITY} is damaged ({reason}): {PUT_BACK}"));
+            problems.push(format!("{IDENTITY} is corrupt ({reason}): {PUT_BACK}"));
         }
         Err(error) => return Err(error),
     }
@@ -252,11 +244,10 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> Result<Inspected, IdentityError> {
     Ok(Inspected { problems, life_is_damaged, _lock: lock })
 }
 
-/// Replaces a damaged record of the last run, and keeps a copy. The new record promises neither a clean stop nor a
-/// kernel whose page cache could still be there. Returns the copy's name.
+/// Replaces a corrupt `life.toml`, keeps a copy of it, and returns the name of the copy. The new record makes the next start assume an unclean shutdown followed by a reboot.
 ///
 /// # Errors
-/// If the disk fails.
+/// Fails on a disk error.
 pub fn replace_life(disk: &Arc<dyn Disk>) -> Result<String, IdentityError> {
     let to = format!("{LIFE}.damaged");
     let copy = || -> io::Result<()> {
@@ -265,8 +256,8 @@ pub fn replace_life(disk: &Arc<dyn Disk>) -> Result<String, IdentityError> {
         let read = damaged.read_at(0, &mut bytes)?;
         write_bytes(disk, &to, &bytes[..read])
     };
-    copy().map_err(io_error("keep the damaged record of the last life"))?;
-    // The record must exist: without one, the next start would take the directory for one that was never used.
+    copy().map_err(io_error("keep a copy of the corrupt life.toml"))?;
+    // Write a new record instead of deleting the file. Without one, the next start would treat the directory as never used.
     write(disk, LIFE, &LastRun { state: LifeState::Running, boot_id: String::new() })?;
     Ok(to)
 }
@@ -279,10 +270,10 @@ fn lock(disk: &Arc<dyn Disk>) -> Result<Box<dyn std::any::Any + Send + Sync>, Id
 }
 
 impl DataDir {
-    /// Locks the directory and reads its identity. An empty directory gets the identity `founding`.
+    /// Locks the directory and reads its identity. An empty directory is initialized with the identity in `founding`.
     ///
     /// # Errors
-    /// See [`IdentityError`]: each says what is wrong and what to do.
+    /// Fails if the directory is locked, corrupt, too new, or belongs to another broker or cluster. See [`IdentityError`].
     pub fn open(
         disk: Arc<dyn Disk>,
         broker: BrokerId,
@@ -294,6 +285,7 @@ impl DataDir {
             Some(identity) => (identity, read::<LastRun>(&disk, LIFE)?),
             None => (found(&disk, broker, cluster_name, founding)?, None),
         };
+
         if identity.format_version > FORMAT_VERSION {
             return Err(IdentityError::TooNew { found: identity.format_version });
         }
@@ -305,18 +297,18 @@ impl DataDir {
             let (found, configured) = (identity.cluster_name, cluster_name.to_owned());
             return Err(IdentityError::OtherCluster { found, configured });
         }
+
         let is_raising = AtomicBool::new(false);
         Ok(Self { disk, identity, last_life, failure: Mutex::default(), is_raising, _lock: lock })
     }
 
-    /// Returns whether the last run ended cleanly. Then no log has to be read back.
+    /// Returns whether the last run shut down cleanly, in which case the logs need no crash recovery.
     #[must_use]
     pub fn was_clean(&self) -> bool {
         self.last_life.as_ref().is_some_and(|life| life.state == LifeState::Clean)
     }
 
-    /// Returns whether unsynced writes of the last run may be gone: the kernel has booted since a stop that was not
-    /// clean, or a sync failed.
+    /// Returns whether unsynced writes from the last run may be lost. That is the case after a failed sync, or after an unclean shutdown followed by a reboot.
     #[must_use]
     pub fn lost_page_cache(&self, boot_id: &str) -> bool {
         self.last_life.as_ref().is_some_and(|life| match life.state {
@@ -326,21 +318,20 @@ impl DataDir {
         })
     }
 
-    /// Records durably that the directory may hold what a level adds. Versions that do not know it then refuse to
-    /// start. Blocks.
+    /// Durably raises the directory's format to the cluster version `to`. Releases that do not support that version then refuse to start. Blocks on disk I/O.
     ///
     /// # Errors
-    /// If the disk fails; [`IdentityError::Busy`] while another call is under way.
+    /// Fails on a disk error, or with [`IdentityError::Busy`] if another format change is in progress.
     pub fn raise(&self, to: Level) -> Result<(), IdentityError> {
         self.alone(|disk| change_format(disk, |format| format + to.0.saturating_sub(without_wal(format))))
     }
 
-    /// As [`note_wal`], while the broker runs.
+    /// Calls [`note_wal`] on a running broker, guarding against concurrent format changes.
     pub(super) fn note_wal(&self, is_used: bool) -> Result<(), IdentityError> {
         self.alone(|disk| note_wal(disk, is_used))
     }
 
-    /// Changes the identity. Two concurrent writers of the file would leave half of each.
+    /// Runs `change` with exclusive access to the identity file, because two concurrent writers would corrupt it.
     fn alone(&self, change: impl FnOnce(&Arc<dyn Disk>) -> Result<(), IdentityError>) -> Result<(), IdentityError> {
         if self.is_raising.swap(true, Ordering::SeqCst) {
             return Err(IdentityError::Busy);
@@ -350,15 +341,15 @@ impl DataDir {
         changed
     }
 
-    /// Records the state of this run durably. While the broker runs, the record of a failure lies ready as well.
+    /// Durably records the state of this run in `life.toml`. For a running broker, also pre-writes the failure record.
     ///
     /// # Errors
-    /// If the disk fails, or a sync has failed in this run.
+    /// Fails on a disk error, or if a sync has already failed in this run.
     pub fn record(&self, state: LifeState, boot_id: &str) -> Result<(), IdentityError> {
         let mut failure = self.failure.lock();
         if *failure == Failure::Told {
             let source = io::Error::other("a sync has failed since the broker was started");
-            return Err(IdentityError::Io { doing: "record how the broker ends", source });
+            return Err(IdentityError::Io { doing: "record the broker's run state", source });
         }
         *failure = Failure::Unwritten;
         write(&self.disk, LIFE, &LastRun { state, boot_id: boot_id.to_owned() })?;
@@ -370,15 +361,15 @@ impl DataDir {
         Ok(())
     }
 
-    /// Records that a sync has failed in this run, as well as a failing device allows.
+    /// Records that a sync has failed in this run. This is best effort, because the device is failing.
     ///
     /// # Errors
-    /// If the disk fails.
+    /// Fails if the failure record cannot be renamed into place.
     pub fn record_failure(&self) -> Result<(), IdentityError> {
         let mut failure = self.failure.lock();
         match std::mem::replace(&mut *failure, Failure::Told) {
             Failure::Ready => match self.disk.rename_after_failure(LIFE_NEW, LIFE) {
-                // The directory was removed, and the record with it.
+                // The data directory was deleted, so there is nothing left to mark as failed.
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound && self.disk.open(LIFE, Open::ReadOnly).is_err() =>
                 {
@@ -386,8 +377,7 @@ impl DataDir {
                 }
                 noted => noted.map_err(io_error(WRITE)),
             },
-            // Before this run's first record, the last run counts as failed or left nothing unsynced. After a clean
-            // stop, all is synced.
+            // Nothing to record. Until this run first writes `life.toml`, the previous run is either already treated as failed or left no unsynced data. After a clean shutdown, all data is synced.
             Failure::Unwritten | Failure::Told => Ok(()),
         }
     }
@@ -409,15 +399,15 @@ fn found(
         controller_incarnation: founding.controller.0,
     };
     write(disk, IDENTITY, &identity)?;
-    // The id is in the identity now.
+    // The directory id is now stored in `identity.toml`.
     drop(disk.remove_file(ANNOUNCED));
     Ok(identity)
 }
 
-/// Returns the identity of a data directory, if it has one. Writes nothing.
+/// Returns the identity of a data directory, or `None` if the directory is empty. Does not modify the directory.
 ///
 /// # Errors
-/// If the disk fails, the identity is damaged, or there is data without one.
+/// Fails on a disk error, if the identity file is corrupt, or if the directory has data but no identity.
 pub fn stored(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
     let identity = read_identity(disk)?;
     if identity.is_none() {
@@ -426,12 +416,12 @@ pub fn stored(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
     Ok(identity)
 }
 
-/// Returns the id of a directory that has no identity yet: the one that an earlier start has drawn, or else `drawn`.
-/// The id is durable before another broker hears it. So a broker that restarts while its request to join is under way
-/// asks again as the same.
+/// Returns the id for a directory that has no identity yet: the id generated by an earlier start if there is one, otherwise `drawn`.
+///
+/// The id is made durable before it is sent to other brokers, so a broker that restarts during a join retries with the same id.
 ///
 /// # Errors
-/// If the disk fails, or the file is damaged.
+/// Fails on a disk error, or if `arriving.toml` is corrupt.
 pub fn announce(disk: &Arc<dyn Disk>, drawn: &str) -> Result<String, IdentityError> {
     if let Some(earlier) = read::<Announced>(disk, ANNOUNCED)? {
         return Ok(earlier.directory_id);
@@ -443,7 +433,7 @@ pub fn announce(disk: &Arc<dyn Disk>, drawn: &str) -> Result<String, IdentityErr
 /// Replaces the identity of a data directory.
 ///
 /// # Errors
-/// If the disk fails.
+/// Fails on a disk error.
 pub fn replace(disk: &Arc<dyn Disk>, identity: &Identity) -> Result<(), IdentityError> {
     write(disk, IDENTITY, identity)
 }
@@ -453,16 +443,16 @@ pub(super) fn uses_wal(disk: &Arc<dyn Disk>) -> Result<bool, IdentityError> {
     Ok(read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "data" })?.format_version > WITH_WAL)
 }
 
-/// Records durably whether the write-ahead log may have records.
+/// Durably records whether the write-ahead log may contain records.
 pub(super) fn note_wal(disk: &Arc<dyn Disk>, is_used: bool) -> Result<(), IdentityError> {
     change_format(disk, |format| without_wal(format) + if is_used { WITH_WAL } else { 0 })
 }
 
-/// Writes the identity even if it is the same: after kill -9, its name may be in the page cache only.
+/// Updates the format version in `identity.toml`. The file is rewritten even if the version is unchanged, because after `kill -9` its directory entry may exist only in the page cache.
 fn change_format(disk: &Arc<dyn Disk>, change: impl FnOnce(u32) -> u32) -> Result<(), IdentityError> {
     let stored = read::<Identity>(disk, IDENTITY)?.ok_or(IdentityError::Lost { what: "a running broker's data" })?;
     write(disk, IDENTITY, &Identity { format_version: change(stored.format_version), ..stored })?;
-    // Keeps a block for the next change, which frees it first: a broker must start and stop on a full disk, too.
+    // Reserve a disk block that the next update frees before writing, so that the broker can start and stop on a full disk.
     let spare = disk.open(&format!("{IDENTITY}.new"), Open::New);
     drop(spare.and_then(|spare| spare.allocate(0, 1)));
     Ok(())
@@ -505,15 +495,15 @@ fn read<T: for<'a> Deserialize<'a>>(disk: &Arc<dyn Disk>, file: &'static str) ->
 const WRITE: &str = "write the data directory's identity";
 
 fn toml<T: Serialize>(value: &T) -> String {
-    toml::to_string(value).expect("plain structs have a TOML form")
+    toml::to_string(value).expect("a plain struct serializes to TOML")
 }
 
-/// Replaces a file as a whole: a power cut leaves the old one or the new one.
+/// Atomically replaces a TOML file: after a power loss, either the old or the new version exists.
 fn write<T: Serialize>(disk: &Arc<dyn Disk>, file: &'static str, value: &T) -> Result<(), IdentityError> {
     write_bytes(disk, file, toml(value).as_bytes()).map_err(io_error(WRITE))
 }
 
-/// Replaces a file as a whole, durably.
+/// Atomically and durably replaces the contents of a file.
 pub(super) fn write_bytes(disk: &Arc<dyn Disk>, file: &str, bytes: &[u8]) -> io::Result<()> {
     let new = format!("{file}.new");
     write_beside(disk, &new, bytes)?;
@@ -521,7 +511,7 @@ pub(super) fn write_bytes(disk: &Arc<dyn Disk>, file: &str, bytes: &[u8]) -> io:
     disk.sync_dir("")
 }
 
-/// Writes a new file whose bytes are durable, though not its name.
+/// Creates a file and syncs its contents, but not its directory entry.
 fn write_beside(disk: &Arc<dyn Disk>, new: &str, bytes: &[u8]) -> io::Result<()> {
     match disk.remove_file(new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -546,13 +536,13 @@ mod tests {
         memory.cut_power_now();
         let disk: Arc<dyn Disk> = Arc::new(memory.after_power_cut());
         let directory_id = announce(&disk, "second").unwrap();
-        assert_eq!(directory_id, "first", "durable before it is told");
+        assert_eq!(directory_id, "first", "the id must be durable before it is returned");
         let founding =
             Founding { cluster_id: "c".to_owned(), directory_id, controller: Incarnation(7), level: Level::FIRST };
         let home = DataDir::open(Arc::clone(&disk), BrokerId(1), "", founding).unwrap();
         assert_eq!(home.identity.directory_id, "first");
         let names = disk.list("").unwrap();
-        assert!(names.iter().all(|entry| entry.name != ANNOUNCED), "it has a name now");
+        assert!(names.iter().all(|entry| entry.name != ANNOUNCED), "arriving.toml must be removed once the identity exists");
     }
 
     #[test]
@@ -563,7 +553,7 @@ mod tests {
             DataDir::open(disk, BrokerId(1), "", Founding { cluster_id, directory_id, controller: FOUNDER, level })
         };
         let home = open(Arc::new(memory.clone()), Level::FIRST).unwrap();
-        assert_eq!(home.identity.format_version, 1, "the first released version opens it");
+        assert_eq!(home.identity.format_version, 1, "the first release must be able to open the directory");
         home.raise(Level(2)).unwrap();
         home.raise(Level(1)).unwrap();
         memory.cut_power_now();
@@ -572,7 +562,7 @@ mod tests {
         assert_eq!(raised.identity, Identity { format_version: 2, ..home.identity.clone() });
         drop(raised);
         write(&disk, IDENTITY, &Identity { format_version: FORMAT_VERSION + 1, ..home.identity.clone() }).unwrap();
-        assert!(matches!(open(disk, Level::FIRST), Err(IdentityError::TooNew { .. })), "as an older version would");
+        assert!(matches!(open(disk, Level::FIRST), Err(IdentityError::TooNew { .. })), "a newer format must be rejected");
     }
 
     fn open_first(memory: &MemDisk) -> Result<DataDir, IdentityError> {

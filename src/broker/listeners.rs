@@ -1,4 +1,4 @@
-//! This broker's listeners for clients, and which of its ports let every client in.
+//! Binds the client listeners, and detects ports that are exposed without authentication.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use crate::net::{self, Network};
 use crate::server::listener::OpenListener;
 
 const HOW_TO_CLOSE: &str = "\
-Run `ottla cluster certs`, and close them with
+Run `ottla cluster certs`, and secure the ports with
     in [kafka]:     protocol = \"SASL_SSL\"
     in [tls]:       dir = \"/etc/ottla/certs\"
     in [security]:  admin_password = \"file:/etc/ottla/admin.password\"
-or say that it is meant, with
+or explicitly allow unauthenticated access with
     in [security]:  open = true";
 
-/// The listeners, bound, the first one first.
+/// The bound client listeners, in configuration order.
 pub(super) struct Listeners {
     pub(super) all: Vec<Arc<OpenListener>>,
     pub(super) sockets: Vec<Box<dyn net::Listener>>,
@@ -30,7 +30,7 @@ fn not_listening(listener: &Listener, source: std::io::Error) -> BrokerError {
 }
 
 impl Listeners {
-    /// Binds all addresses. Clients are refused there until [`Listeners::open`].
+    /// Binds all listener addresses. Connections are refused until [`Listeners::open`] is called.
     pub(super) async fn bind(config: &Config, network: &dyn Network) -> Result<Self, BrokerError> {
         let (mut all, mut sockets) = (Vec::new(), Vec::new());
         for config in config.kafka.all_listeners() {
@@ -55,7 +55,7 @@ impl Listeners {
         self.all.iter().zip(&self.sockets).map(|(listener, socket)| (&listener.config, &**socket))
     }
 
-    /// The record that tells the other brokers of these listeners, unless they know them.
+    /// Returns the controller record that registers this broker's advertised listeners, or `None` if they are already registered.
     pub(super) fn decide(&self, controller: &Controller, broker: BrokerId) -> Result<Option<Record>, String> {
         let advertised = |it: &Arc<OpenListener>| AdvertisedListener {
             name: it.config.name.clone(),
@@ -70,12 +70,12 @@ impl Listeners {
             return Ok(None);
         }
         if controller.level() < Level::SECURITY {
-            return Err("the cluster's level allows one PLAINTEXT listener only: start with that, and run `ottla cluster upgrade` first".to_owned());
+            return Err("the cluster version supports only a single PLAINTEXT listener: start with one, and run `ottla cluster upgrade` first".to_owned());
         }
         Ok(Some(Record::Access(Change::Listeners(broker, listeners))))
     }
 
-    /// Names the ports at which a stranger on another machine may do everything; `None` if there are none, or that is meant.
+    /// Lists the ports that give unauthenticated remote clients full access. Returns `None` if there are none, or if `security.open` allows them.
     fn open_ports(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) -> Option<String> {
         let is_enforced = is_enforced && !config.security.super_users.iter().any(|user| user == "User:ANONYMOUS");
         let open =
@@ -87,28 +87,28 @@ impl Listeners {
         (!open.is_empty() && !config.security.open).then(|| open.join(" and "))
     }
 
-    /// Checks that a new cluster would be closed to strangers.
+    /// Checks that a new cluster would not be exposed to unauthenticated remote clients.
     pub(super) fn may_found(&self, config: &Config, is_cluster_public: bool, level: Level) -> Result<(), BrokerError> {
         let is_enforced = config.security.has_super_user() && level >= Level::SECURITY;
         let Some(open) = self.open_ports(config, is_cluster_public, is_enforced) else {
             return Ok(());
         };
         Err(BrokerError::Security(format!(
-            "no cluster is founded with ports that let every client on other machines in: {open}. {HOW_TO_CLOSE}"
+            "refusing to bootstrap a cluster with ports that accept unauthenticated remote clients: {open}. {HOW_TO_CLOSE}"
         )))
     }
 
-    /// Warns of what is open in a cluster that exists.
+    /// Logs a warning if an existing cluster has unauthenticated ports or does not enforce ACLs.
     pub(super) fn warn_if_open(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) {
         if let Some(open) = self.open_ports(config, is_cluster_public, is_enforced) {
             tracing::warn!(
-                "OPEN TO STRANGERS: every client that reaches {open} may read, change and delete everything. \
-                 docs/security.md tells how to close a running cluster; security.open = true says that it is meant"
+                "UNAUTHENTICATED ACCESS: any client that can reach {open} can read, change and delete all data. \
+                 See docs/security.md to secure a running cluster, or set security.open = true if this is intended"
             );
         }
         if !is_enforced && config.security.has_super_user() {
             tracing::warn!(
-                "ACLs do not count yet, so every client that gets in may do everything: run `ottla acl enforce`"
+                "ACLs are not enforced yet, so every client that connects has full access: run `ottla acl enforce`"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! This broker's place in its cluster: how it joins, answers the others, and knows where they are.
+//! Cluster membership: registers this broker, handles membership RPCs from other brokers, and tracks their addresses.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -34,12 +34,12 @@ use crate::raft::transport::service::Service;
 use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
-/// How long a broker waits before it asks the seeds again.
+/// How long a broker waits before polling the seeds again.
 pub(super) const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// How long a broker must have been silent before one with another data directory can take its place.
+/// How long a broker must be unreachable before a broker with the same id and a different data directory can replace it.
 const GONE_AFTER: Duration = Duration::from_secs(5);
 
-/// This broker's place in its cluster, once it has one.
+/// The membership state of a broker that has joined a cluster.
 pub(super) struct Membership {
     pub(super) broker: BrokerId,
     pub(super) home: Arc<DataDir>,
@@ -55,17 +55,17 @@ pub(super) struct Membership {
     tasks: Arc<Tasks>,
 }
 
-/// Answers other brokers, also while this one has no cluster yet.
+/// Handles RPCs from other brokers, including before this broker has joined a cluster.
 pub(super) struct ClusterHandler {
     me: Mutex<Introduction>,
-    /// The cluster whose brokers have connected to this one while it had none.
+    /// The id of a cluster whose brokers connected to this broker before it had joined any cluster.
     called: Mutex<Option<String>>,
     node: OnceLock<Arc<Node>>,
     membership: OnceLock<Weak<Membership>>,
     transactions: OnceLock<Weak<Transactions>>,
 }
 
-/// The port for other brokers, open.
+/// The open inter-broker port.
 pub(super) struct Port {
     pub(super) address: std::net::SocketAddr,
     /// Whether other machines can connect.
@@ -83,8 +83,9 @@ impl Drop for Port {
 }
 
 impl Port {
-    /// Listens for other brokers, if there are to be any. The port says from the first moment whether this broker has a
-    /// cluster: a broker that looks for one must not take this one for empty while it starts.
+    /// Opens the inter-broker port, or returns `None` if no seeds are configured.
+    ///
+    /// The port reports the stored cluster id from the start, so that a bootstrapping peer never mistakes this broker for an empty one during startup.
     pub(super) async fn open(
         config: &Config,
         env: &Env,
@@ -100,6 +101,7 @@ impl Port {
             source,
         })?;
         let (address, is_public) = (listener.local_addr(), listener.is_public());
+
         let me = Introduction {
             broker: config.broker.id,
             directory: DirectoryId(stored.map(Identity::directory).unwrap_or_default()),
@@ -117,13 +119,14 @@ impl Port {
             transactions: OnceLock::new(),
         };
         let handler = Arc::new(handler);
+
         let (services, served) = watch::channel(Services { groups: None, handler: Arc::clone(&handler) as _ });
         let beats = BeatThread::start().map_err(|error| BrokerError::Cluster(format!("start a thread: {error}")))?;
         let task = tokio::spawn(serve(listener, served, beats.handle())).abort_handle();
         Ok(Some(Self { address, is_public, handler, beats, services, task }))
     }
 
-    /// Lets other brokers reach this one's groups from now on, since it has a cluster.
+    /// Starts serving Raft traffic on the port. Called once this broker belongs to a cluster.
     pub(super) fn begin(&self, identity: &Identity, node: &Arc<Node>) {
         self.handler.change_me(|me| {
             me.cluster_id = Some(identity.cluster_id.clone());
@@ -134,23 +137,23 @@ impl Port {
         self.services.send_replace(Services { groups, handler: Arc::clone(&self.handler) as _ });
     }
 
-    /// Lets the broker decide on joins, changes and transactions from now on: it is complete.
+    /// Starts handling joins, metadata changes and transaction RPCs. Called once all broker components are running.
     pub(super) fn serve_all(&self, membership: &Arc<Membership>, transactions: &Arc<Transactions>) {
         let _ = self.handler.transactions.set(Arc::downgrade(transactions));
         let _ = self.handler.membership.set(Arc::downgrade(membership));
     }
 }
 
-/// What this broker knows of another that introduces itself.
+/// The result of checking a peer's introduction against the cluster metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acquaintance {
-    /// Nothing speaks against what it says.
+    /// The metadata does not contradict the introduction.
     Known,
-    /// The controller's state here does not have it. It may be new.
+    /// The local copy of the metadata does not list the peer, which may have joined recently.
     Unheard,
-    /// Another data directory has taken its place.
+    /// The peer has been replaced by a broker with the same id and a different data directory.
     Superseded,
-    /// It does not belong to the cluster any more.
+    /// The peer has been removed from the cluster.
     Removed,
 }
 
@@ -179,15 +182,14 @@ impl ClusterHandler {
         peers
     }
 
-    /// Takes note of where a broker of this cluster listens now, unless the controller's state contradicts its
-    /// introduction. Returns what that state says of it.
+    /// Checks a peer's introduction against the cluster metadata and returns the result. If the peer is accepted, also records its current address.
     fn meet(&self, from: &Introduction) -> Acquaintance {
         if let Some(membership) = self.membership() {
             let (is_founded, known, is_given_up) = membership.controller.read(|controller| {
                 let known = controller.broker(from.broker).map(|broker| broker.directory);
                 (controller.cluster_id().is_some(), known, controller.is_given_up(from.directory))
             });
-            // Only the controller's leader is sure to have heard of the newest directories and brokers.
+            // Only the controller leader is guaranteed to have the latest list of brokers and directories.
             let leads = membership.controller.leads();
             let stranger = match known {
                 _ if is_given_up => Acquaintance::Superseded,
@@ -201,11 +203,12 @@ impl ClusterHandler {
                     broker = from.broker.0,
                     address = from.address,
                     ?stranger,
-                    "a broker comes with another data directory than the cluster knows it by, or was removed from it, and is not listened to"
+                    "ignoring a broker that was removed from the cluster, or whose data directory differs from the registered one"
                 );
                 return stranger;
             }
         }
+
         if let Some(node) = self.node.get()
             && let Err(error) = node.add_peer(from.broker, &from.address)
         {
@@ -228,7 +231,7 @@ impl MembershipHandler for ClusterHandler {
         let is_listened_to = is_ours && !superseded && !removed;
         if let Some(membership) = self.membership().filter(|membership| is_listened_to && membership.controller.leads())
         {
-            // The caller waits to hear the latest decisions, and an idle group sends nothing.
+            // The caller is waiting to catch up on the controller log, and an idle Raft group sends nothing unless prompted.
             let controller = Arc::clone(&membership.controller);
             membership.tasks.spawn(async move { controller.group().heartbeat().await });
         }
@@ -240,7 +243,7 @@ impl MembershipHandler for ClusterHandler {
         Box::pin(async move {
             match self.membership() {
                 Some(membership) => membership.add_broker(&self.me(), &from, &endpoints).await,
-                None => Joined::Unavailable("the broker that was asked is starting".to_owned()),
+                None => Joined::Unavailable("the contacted broker is still starting".to_owned()),
             }
         })
     }
@@ -269,15 +272,15 @@ impl MembershipHandler for ClusterHandler {
     fn make_ready(&self, directory: DirectoryId, level: Level) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             match self.membership() {
-                Some(_) if self.me().directory != directory => Err("it has another data directory".to_owned()),
+                Some(_) if self.me().directory != directory => Err("the broker has a different data directory".to_owned()),
                 Some(membership) => membership.make_ready(level).await,
-                None => Err("it is starting".to_owned()),
+                None => Err("the broker is still starting".to_owned()),
             }
         })
     }
 
     fn await_applied(&self, index: RaftIndex) -> BoxFuture<'_, bool> {
-        // A broker that is starting catches up before it takes clients.
+        // A starting broker reports success, because it catches up before it accepts clients.
         Box::pin(async move {
             OptionFuture::from(self.membership().as_ref().map(|it| it.controller.wait_applied(index)))
                 .await
@@ -334,9 +337,10 @@ impl Membership {
                 me.cluster_name, from.cluster_name
             ));
         }
+
         let in_use = |broker: BrokerId| {
             format!(
-                "broker {broker} is running with another data directory: give each broker an id of its own (broker.id)"
+                "broker {broker} is already running with a different data directory: give each broker a unique broker.id"
             )
         };
         if from.broker == self.broker {
@@ -345,10 +349,11 @@ impl Membership {
         let is_other = self
             .controller
             .read(|controller| controller.broker(from.broker).is_some_and(|known| known.directory != from.directory));
-        // The broker may have died a moment ago. If it is only silent for a moment, it must not lose its place.
+        // The registered broker may have just crashed, or may only be briefly unreachable. Do not replace it until the timeout has passed.
         if is_other && !self.node.is_silent_for(from.broker, GONE_AFTER) {
             return Joined::Unavailable(in_use(from.broker));
         }
+
         let decide = |controller: &Controller| {
             controller.check_newcomer(from.newest)?;
             let joining = controller.decide_join(from.broker, from.directory, endpoints);
@@ -359,7 +364,7 @@ impl Membership {
                 if forgotten {
                     tracing::warn!(
                         broker = from.broker.0,
-                        "a broker comes back with an empty data directory: its replicas are rebuilt"
+                        "a broker rejoined with an empty data directory; rebuilding its replicas"
                     );
                 } else {
                     tracing::info!(broker = from.broker.0, address = from.address, "a broker joined");
@@ -383,14 +388,15 @@ impl Membership {
         self.endpoints.clone()
     }
 
-    /// Applies what has changed in the controller's list of addresses since the last call.
+    /// Updates the node's peers with the broker addresses that have changed in the cluster metadata since the last call.
     pub(super) fn meet_all(&self) {
         let node = &self.node;
         let known: Vec<Peer> = self.controller.read(|controller| {
             let others = controller.brokers().filter(|(id, _)| *id != self.broker);
             others.filter_map(|(id, broker)| Some((id, broker.endpoints.as_ref()?.cluster.clone()))).collect()
         });
-        // Only changes count: a broker that has moved says so itself, before the controller knows.
+
+        // Apply only changes. A broker announces a new address directly, before the controller knows it, and stale metadata must not overwrite that address.
         let (gone, new): (Vec<BrokerId>, Vec<Peer>) = {
             let mut met = self.met.lock();
             let is_gone = |broker: &BrokerId| known.iter().all(|(known, _)| known != broker);
@@ -399,6 +405,7 @@ impl Membership {
             *met = known.into_iter().collect();
             (gone, new)
         };
+
         for broker in gone {
             tracing::info!(broker = broker.0, "a broker has left the cluster");
             node.remove_peer(broker);
@@ -410,8 +417,9 @@ impl Membership {
         }
     }
 
-    /// Tells all seeds and known brokers where this one listens, and takes note of the brokers that they know. Fails if
-    /// waiting cannot help: this broker was removed or replaced, or only brokers of another cluster answer.
+    /// Announces this broker's address to all seeds and known peers, and adds the peers that they report.
+    ///
+    /// Fails only if retrying cannot help: this broker was removed or replaced, or all responses come from another cluster.
     async fn introduce(&self, port: &Port, waiting: &mut Waiting) -> Result<(), BrokerError> {
         let node = &self.node;
         let me = port.handler.me();
@@ -420,6 +428,7 @@ impl Membership {
         addresses.sort_unstable();
         addresses.dedup();
         addresses.retain(|address| *address != me.address);
+
         let hellos = addresses.iter().map(|address| calls::hello(&self.network, address, &me));
         let (mut heard_of, mut strangers, mut has_own) = (Vec::new(), None, false);
         for (address, hello) in addresses.iter().zip(join_all(hellos).await) {
@@ -442,14 +451,16 @@ impl Membership {
                 Err(error) => waiting.unreachable(address, &error.to_string()),
             }
         }
+
         if let Some((address, cluster)) = strangers.filter(|_| !has_own) {
             let mine = me.cluster_id.unwrap_or_default();
             return Err(BrokerError::Cluster(format!(
-                "the data directory belongs to cluster {mine}, and the broker at {address} to another cluster, {cluster}: correct \
-                 cluster.seeds or broker.data_dir"
+                "the data directory belongs to cluster {mine}, but the broker at {address} belongs to cluster {cluster}: \
+                 correct cluster.seeds or broker.data_dir"
             )));
         }
-        // What others say of a broker's address counts only while none is known here.
+
+        // Use an address reported by a third broker only if no address is known for that peer.
         for (broker, address) in heard_of {
             if broker != me.broker && node.peers().link(broker).is_none() {
                 drop(node.add_peer(broker, &address));
@@ -460,23 +471,23 @@ impl Membership {
 
     fn superseded(&self) -> BrokerError {
         BrokerError::Cluster(format!(
-            "the cluster knows broker {} by another data directory, which took the place of this one: this one's data is old; start with an \
-             empty directory",
+            "broker {} is registered with a different data directory, which replaced this one: the data here is \
+             stale; start with an empty directory",
             self.broker
         ))
     }
 
     fn removed(&self) -> BrokerError {
         BrokerError::Cluster(format!(
-            "broker {} was removed from the cluster, and its data is old: start with an empty directory to take it in as a new broker",
+            "broker {} was removed from the cluster, and its data is stale: start with an empty directory to join as a new broker",
             self.broker
         ))
     }
 
-    /// Waits until this broker has applied what the controller has decided, and has registered its addresses there.
+    /// Waits until this broker has caught up with the controller log, then registers its addresses with the controller.
     ///
     /// # Errors
-    /// If the cluster has removed or replaced this broker, or if the seeds are of another cluster.
+    /// Fails if the cluster has removed or replaced this broker, or if the seeds belong to another cluster.
     pub(super) async fn register(&self, port: &Port, listeners: &Listeners) -> Result<(), BrokerError> {
         let mut waiting = Waiting::default();
         let directory = DirectoryId(self.home.identity.directory());
@@ -490,11 +501,13 @@ impl Membership {
                     None => return Err(self.removed()),
                     Some(_) => {}
                 }
-                // A directory that was restored from a copy may be older than the cluster's level.
+
+                // A directory restored from a backup may have an older format than the cluster version.
                 let level = self.controller.read(Controller::level);
                 if level > Level::FIRST {
                     self.make_ready(level).await.map_err(BrokerError::Cluster)?;
                 }
+
                 let endpoints = self.endpoints();
                 let join = |controller: &Controller| {
                     let mut records = controller.decide_join(self.broker, directory, &endpoints).records;
@@ -508,8 +521,8 @@ impl Membership {
                 }
             } else {
                 let why = match self.controller.leader() {
-                    None => "the controller has no leader: most of its brokers have to be there",
-                    Some(_) => "the controller's leader does not answer",
+                    None => "the controller has no leader: a majority of its voters must be online",
+                    Some(_) => "the controller leader is not responding",
                 };
                 waiting.say(why);
             }

@@ -1,7 +1,6 @@
-//! Pushes the metrics to a collector (`admin.otlp`).
+//! Pushes metrics to an OTLP collector (`admin.otlp`).
 //!
-//! One push at a time, and none is kept or repeated: counters and histograms count from the start, so the next push
-//! makes up for one that was lost. The broker's stop does not wait for a push.
+//! Only one push is in flight at a time, and failed pushes are neither buffered nor retried. Counters and histograms are cumulative, so the next push makes up for a lost one. Shutdown does not wait for a push.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +24,7 @@ struct Pusher {
     clock: Arc<dyn Clock>,
 }
 
-/// Pushes until `stop` turns true, if a collector is configured. `health` counts what is counted only on demand.
+/// Spawns a task that pushes metrics until `stop` becomes true, if a collector is configured. `health` refreshes the metrics that are only collected on demand.
 pub(super) fn start(
     config: &Config,
     security: &Security,
@@ -55,8 +54,8 @@ impl Pusher {
             let pushed = self.push().await;
             self.metrics.pushed(pushed.is_ok());
             match &pushed {
-                Err(error) if !has_failed => tracing::warn!(host, %error, "metrics cannot be pushed to admin.otlp"),
-                Ok(()) if has_failed => tracing::info!(host, "metrics are pushed to admin.otlp again"),
+                Err(error) if !has_failed => tracing::warn!(host, %error, "failed to push metrics to admin.otlp"),
+                Ok(()) if has_failed => tracing::info!(host, "resumed pushing metrics to admin.otlp"),
                 _ => {}
             }
             has_failed = pushed.is_err();

@@ -1,4 +1,4 @@
-//! The offsets of partitions on other brokers, for consumer lag and for `/caught-up`.
+//! Fetches partition offsets from other brokers, for consumer lag metrics and for `/caught-up`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,9 +12,9 @@ use crate::raft::Node;
 use crate::raft::transport::offsets;
 use crate::replica::ReplicaSet;
 
-/// Lets other brokers ask for the offsets of the replicas here.
+/// Registers the handler that reports the offsets of local replicas to other brokers.
 pub(super) fn serve(node: &Node, replicas: &Arc<ReplicaSet>) {
-    // The replicas hold the node.
+    // The replicas own the node, so use a weak reference to avoid a cycle.
     let replicas = Arc::downgrade(replicas);
     node.groups().report_offsets(Box::new(move |id| {
         let marks = replicas.upgrade()?.get(id)?.watermarks();
@@ -22,8 +22,7 @@ pub(super) fn serve(node: &Node, replicas: &Arc<ReplicaSet>) {
     }));
 }
 
-/// The last known offsets of the partitions that were needed last time. They stay while no broker answers, so that lag
-/// does not drop during a failover.
+/// A cache of the offsets of remote partitions. Cached values are kept while no broker responds, so that reported lag does not drop during a failover.
 #[derive(Debug, Default)]
 pub(super) struct RemoteOffsets(BTreeMap<PartitionId, Option<Range<Offset>>>);
 
@@ -32,7 +31,7 @@ impl RemoteOffsets {
         self.0.get(&id)?.clone()
     }
 
-    /// Keeps exactly these partitions. Returns whether any is new.
+    /// Sets the tracked partitions to `needed`. Returns whether any of them was not tracked before.
     pub(super) fn track(&mut self, needed: &BTreeSet<PartitionId>) -> bool {
         self.0.retain(|id, _| needed.contains(id));
         let before = self.0.len();
@@ -40,7 +39,7 @@ impl RemoteOffsets {
         self.0.len() > before
     }
 
-    /// Asks each partition's leader, or any reachable replica of a leaderless one: one call for each broker.
+    /// Fetches the offsets of each tracked partition from its leader, or from any reachable replica if it is leaderless. Sends one request per broker.
     pub(super) async fn refresh(&mut self, node: &Node, controller: &ControllerHandle) {
         let mut by_broker: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
         for id in self.0.keys().copied() {

@@ -1,9 +1,6 @@
-//! The work of `ottla repair`: checks a data directory, and takes out of its logs what cannot be read.
+//! Implements `ottla repair`, which checks a data directory offline and removes unreadable ranges from its logs.
 //!
-//! A start reads all entries behind a group's last checkpoint to restore the group's state. If a repair takes some of
-//! them out, the state lacks them. For a topic's partition that costs the sequence numbers of a few producers. For the
-//! controller it may cost a topic, whose files the next start would remove. So the controller's log is not repaired
-//! there.
+//! At startup, a group's state is restored by replaying all entries after its last checkpoint. If a repair removes some of those entries, their effects are missing from the state. For a topic partition, that loses the sequence numbers of a few producers. For the controller, it could lose a topic, whose files the next start would then delete. The controller log is therefore never repaired after its last checkpoint.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,55 +17,55 @@ use crate::log::{Hole, LogError, TOPICS};
 use crate::machine::controller::Controller;
 use crate::machine::{Committed, Machine, Payload};
 
-/// What to check, and whether to repair it.
+/// The options of a repair: which logs to check, and whether to modify them.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
-    /// One topic, by its name or id; `None` for all topics and the controller.
+    /// The name or id of the topic to check. `None` checks all topics and the controller.
     pub topic: Option<String>,
-    /// One partition of that topic.
+    /// The partition to check. `None` checks all partitions of the topic.
     pub partition: Option<i32>,
-    /// Whether to repair what can be repaired.
+    /// Whether to apply repairs, instead of only reporting problems.
     pub apply: bool,
 }
 
-/// What was found in a data directory, and what was done.
+/// The problems found in a data directory and the repairs applied.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// What is wrong and cannot be repaired, each with what to do.
+    /// The problems that cannot be repaired automatically, each with advice for the operator.
     pub problems: Vec<String>,
-    /// What was repaired outside of the logs.
+    /// The repairs applied to files other than the partition logs.
     pub done: Vec<String>,
-    /// Logs with damage.
+    /// The logs that contain corrupt ranges.
     pub damaged: Vec<Damaged>,
-    /// Logs that were read.
+    /// The number of logs read.
     pub logs: usize,
-    /// Bytes that were read.
+    /// The number of bytes read.
     pub bytes: u64,
-    /// Whether damage was found that can be repaired and was not, since `apply` was not set.
+    /// Whether repairable corruption was found but left in place because `apply` was not set.
     pub untouched: bool,
 }
 
-/// A log with damage.
+/// A log that contains corrupt ranges.
 #[derive(Debug)]
 pub struct Damaged {
-    /// Its group.
+    /// The partition that the log belongs to.
     pub id: PartitionId,
-    /// The topic's name, if the controller's log has it.
+    /// The topic name, if it is found in the controller log.
     pub topic: Option<String>,
-    /// The ranges that cannot be read, each with the file that keeps its bytes if they were taken out.
+    /// The unreadable ranges. A range that was removed comes with the path of the file that preserves its bytes.
     pub holes: Vec<(Hole, Option<String>)>,
-    /// Whether the ranges were taken out.
+    /// Whether the corrupt ranges were removed.
     pub repaired: bool,
 }
 
-/// Why a data directory could not be checked.
+/// An error that prevents a data directory from being checked.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The journal cannot be read, and nothing else says what is durable.
-    #[error("{what}: put back a copy of it; without what it remembers (votes, checkpoints, what is durable) no log can be judged", what = journal(.0))]
+    /// The journal is unreadable, so there is no record of which entries are durable.
+    #[error("{what}: restore it from a backup; the logs cannot be checked without its votes, checkpoints and flushed marks", what = journal(.0))]
     Journal(JournalError),
     /// There is no such topic or partition.
     #[error("there is no {0}")]
@@ -76,9 +73,9 @@ pub enum RepairError {
     /// The disk failed.
     #[error("{doing}: {source}")]
     Log {
-        /// What was done.
+        /// The operation that failed.
         doing: String,
-        /// The cause.
+        /// The underlying log error.
         source: LogError,
     },
 }
@@ -87,7 +84,7 @@ fn journal(error: &JournalError) -> String {
     match error {
         JournalError::Missing => format!("{JOURNAL} is missing"),
         JournalError::Damaged { position } => {
-            format!("{JOURNAL} is damaged at byte {position}, with valid data behind it")
+            format!("{JOURNAL} is corrupt at byte {position}, and valid data follows")
         }
         JournalError::Exists | JournalError::Version { .. } | JournalError::Newer { .. } | JournalError::Io(_) => {
             error.to_string()
@@ -95,22 +92,23 @@ fn journal(error: &JournalError) -> String {
     }
 }
 
-/// Checks a data directory, and repairs it if `wanted` says so. Blocks.
+/// Checks a data directory, and repairs it if `wanted.apply` is set. Blocks on disk I/O.
 ///
 /// # Errors
-/// If a broker runs on the directory, the journal cannot be read, or the disk fails.
+/// Fails if a broker is running on the directory, the journal is unreadable, or a disk operation fails.
 pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairError> {
     let inspected = inspect(disk)?;
     let mut report = Report { problems: inspected.problems, ..Report::default() };
     if inspected.life_is_damaged && wanted.apply {
         let aside = replace_life(disk)?;
         report.done.push(format!(
-            "the record of the last life cannot be read and is kept as {aside}; the next start reads back more"
+            "life.toml is corrupt and was saved as {aside}; the next start will run crash recovery"
         ));
     } else if inspected.life_is_damaged {
-        report.problems.push("the record of the last life cannot be read; --apply puts it aside".to_owned());
+        report.problems.push("life.toml is corrupt; run with --apply to replace it".to_owned());
     }
-    // Without the identity, nothing says whether the write-ahead log has what seems to be missing.
+
+    // Do not apply repairs without a readable identity, because entries that appear to be missing may still be in the WAL.
     let has_wal = uses_wal(disk);
     let wanted = &Wanted { apply: wanted.apply && has_wal.is_ok(), ..wanted.clone() };
     if has_wal.unwrap_or(false) {
@@ -118,6 +116,7 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairErr
         let replayed = wal::replay(disk, &journal, Flaws::NONE)?;
         report.done.extend(replayed.damage.iter().map(|damage| format!("replayed the write-ahead log, but {damage}")));
     }
+
     let groups = Journal::inspect(disk.as_ref()).map_err(RepairError::Journal)?;
     let unknown = GroupState::default();
     let state = |id: PartitionId| groups.get(&id).unwrap_or(&unknown);
@@ -127,7 +126,8 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairErr
     let controller = examined(PartitionId::CONTROLLER)?;
     let topics = fold(&controller, state(PartitionId::CONTROLLER))?;
     let chosen = choose(disk, &topics, wanted)?;
-    // What other replicas may still have is given up only if the operator names the topic.
+
+    // Corrupt ranges of a replicated log may still be recoverable from other replicas, so discard them only if the operator names the topic.
     let by_others = |id: PartitionId| match id {
         PartitionId::CONTROLLER => topics.brokers().nth(1).is_some(),
         _ => topics.replicas(id).is_some_and(|replicas| replicas.len() > 1),
@@ -147,8 +147,7 @@ fn failed(doing: &str, source: LogError) -> RepairError {
     RepairError::Log { doing: doing.to_owned(), source }
 }
 
-/// Adds an examined log to the report. Takes its holes out if `apply` is set, unless that is refused or other replicas
-/// can mend them.
+/// Adds an examined log to the report. If `apply` is set, also removes its corrupt ranges, unless that is unsafe or other replicas can repair them.
 fn look(
     disk: &Arc<dyn Disk>,
     report: &mut Report,
@@ -161,16 +160,18 @@ fn look(
     if examined.holes.is_empty() {
         return Ok(());
     }
+
     let refused = match by_others {
         true => Some(format!(
-            "the log of {id} has other replicas: start the broker, which fetches from them what is damaged; only if none of them has it, name the \
-             topic with --topic"
+            "the log of {id} has other replicas: start the broker to repair it from them; if none of them has the \
+             data, name the topic with --topic"
         )),
         false => refusal(id, &examined)?,
     };
     let repaired = apply && refused.is_none();
     report.untouched |= refused.is_none() && !apply;
     report.problems.extend(refused);
+
     let kept = match repaired {
         true => examined.apply(disk.as_ref()).map_err(|source| failed(&format!("repair the log of {id}"), source))?,
         false => vec![None; examined.holes.len()],
@@ -180,23 +181,23 @@ fn look(
     Ok(())
 }
 
-/// Returns why a log must not be repaired, if there is a reason.
+/// Returns the reason if it is unsafe to repair a log.
 fn refusal(id: PartitionId, examined: &Examined) -> Result<Option<String>, RepairError> {
     if id == PartitionId::CONTROLLER {
         return Ok(examined.behind_checkpoint().map(|hole| {
             format!(
-                "{}: the cluster's own log is damaged behind its last checkpoint, and what is lost there may have made a topic: put \
-                 back a copy of the data directory",
+                "{}: the controller log is corrupt after its last checkpoint, and the lost entries may have created a \
+                 topic: restore the data directory from a backup",
                 hole.damage
             )
         }));
     }
     let known = examined.has_membership().map_err(|source| failed(&format!("read the log of {id}"), source))?;
     Ok((!known)
-        .then(|| format!("the log of {id} lost the entry that names its voters: put back a copy of its directory")))
+        .then(|| format!("the log of {id} has lost its membership entry: restore its directory from a backup")))
 }
 
-/// Returns the controller's state, as far as its log can be read.
+/// Rebuilds the controller state from the last checkpoint and the readable log entries after it.
 pub(super) fn fold(examined: &Examined, group: &GroupState) -> Result<Controller, RepairError> {
     let (mut controller, from) = match group.checkpoint() {
         Some(checkpoint) => match Controller::restore(&checkpoint.machine) {
@@ -216,7 +217,7 @@ pub(super) fn fold(examined: &Examined, group: &GroupState) -> Result<Controller
     Ok(controller)
 }
 
-/// Returns the wanted partitions that have files here, with their topics' names.
+/// Returns the partitions selected by `wanted` that have files in the data directory, with their topic names.
 fn choose(
     disk: &Arc<dyn Disk>,
     controller: &Controller,

@@ -1,4 +1,4 @@
-//! The metrics of the data disk and of the process, counted whenever `/metrics` is read, off the runtime's threads.
+//! Collects disk and process metrics on each scrape of `/metrics`, using blocking threads.
 
 use std::fs;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use crate::metrics::{DiskFigures, Metrics, ProcessFigures};
 use crate::raft::blocking::on_disk;
 use crate::replica::ReplicaSet;
 
-/// How long a count may take. After that the last one is shown: a disk that hangs must not silence the metrics.
+/// The timeout for collecting the values. On timeout, the previous values are exported, so that a hung disk cannot block `/metrics`.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Counts what the broker uses of its machine.
+/// Collects the broker's disk and process resource usage.
 pub(super) struct ResourceCounter {
     disk: Arc<dyn Disk>,
     replicas: Arc<ReplicaSet>,
     metrics: Arc<Metrics>,
-    /// Held by the job on the disk, so that a disk that hangs gathers no more of them.
+    /// Held while the disk job runs, so that jobs do not pile up on a hung disk.
     turn: Arc<Mutex<()>>,
 }
 
@@ -47,14 +47,14 @@ impl ResourceCounter {
     async fn count_disk(&self) {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         let (disk, replicas, metrics) = (Arc::clone(&self.disk), Arc::clone(&self.replicas), Arc::clone(&self.metrics));
-        // The job shows its figures itself, so that those of a slow disk are there for the next scrape.
+        // The job publishes its own results, so that values that arrive after the timeout are available to the next scrape.
         let count = move || {
             if let Some(figures) = read_disk(&*disk, &replicas) {
                 metrics.show_disk(figures);
             }
             drop(turn);
         };
-        // It fails only while the broker ends.
+        // This fails only during shutdown.
         let _ = on_disk(&self.disk, Lane::Read, count).await;
     }
 }
@@ -70,7 +70,7 @@ fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskFigures> {
     Some(figures)
 }
 
-/// `None` on a system without Linux's `/proc`.
+/// Reads the process statistics. Returns `None` on systems without Linux's `/proc`.
 fn read_process() -> Option<ProcessFigures> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let number = |name: &str| -> Option<u64> {
@@ -78,13 +78,13 @@ fn read_process() -> Option<ProcessFigures> {
     };
     let bytes = |name: &str| number(name).map(|kibibytes| kibibytes * 1024);
     let resident_bytes = bytes("VmRSS:")?;
-    // The listing's own descriptor is among them.
+    // Subtract the descriptor that is used to list the directory.
     let open_files = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1);
     let ticks = cpu_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
     Some(ProcessFigures {
         cpu: Duration::from_millis((ticks * 1000).checked_div(rustix::param::clock_ticks_per_second())?),
         resident_bytes,
-        // Kernels of sandboxes do not tell the kinds of pages apart.
+        // Some sandbox kernels do not report anonymous pages separately.
         anonymous_bytes: bytes("RssAnon:").unwrap_or(resident_bytes),
         virtual_bytes: bytes("VmSize:")?,
         threads: number("Threads:")?,
@@ -93,7 +93,7 @@ fn read_process() -> Option<ProcessFigures> {
     })
 }
 
-/// The sum of the fields 14 and 15 of `/proc/self/stat`. The second is the program's name, which may hold anything.
+/// Returns the sum of `utime` and `stime`, fields 14 and 15 of `/proc/self/stat`. Field 2 is the program name, which may contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(|field| field.parse::<u64>().ok());
     Some(fields.next()?? + fields.next()??)

@@ -1,4 +1,4 @@
-//! For what is tried again and again: pauses that grow, and reasons that are logged once.
+//! Helpers for retry loops: exponential backoff and deduplication of log messages.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The pause before something that has failed is tried again.
+/// The backoff before a failed operation is retried.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryPause {
     pub(crate) length: Duration,
@@ -14,7 +14,7 @@ pub(crate) struct RetryPause {
 }
 
 impl RetryPause {
-    /// The pause that begins now: twice as long as the last one, within these limits.
+    /// Returns a backoff that starts at `now` and is twice as long as `last`, clamped to `limits`.
     pub(crate) fn after(last: Option<Self>, limits: RangeInclusive<Duration>, now: Instant) -> Self {
         let longer = last.map_or(Duration::ZERO, |last| last.length * 2);
         let length = longer.clamp(*limits.start(), *limits.end());
@@ -22,12 +22,12 @@ impl RetryPause {
     }
 }
 
-/// The reason that was logged last.
+/// The most recently logged reason, used to avoid logging the same message repeatedly.
 #[derive(Debug, Default)]
 pub(crate) struct LoggedReason(String);
 
 impl LoggedReason {
-    /// Whether a reason is to be logged: it is not the last one. If so, it counts as logged.
+    /// Returns whether `reason` differs from the last one and should be logged, and remembers it.
     pub(crate) fn is_news(&mut self, reason: &str) -> bool {
         let is_news = self.0 != reason;
         if is_news {
@@ -37,18 +37,18 @@ impl LoggedReason {
     }
 }
 
-/// How long one partition may keep housekeeping waiting: its group has lost its majority, or has no room.
+/// How long a background task waits for one partition, which may have lost its quorum or run out of disk space.
 pub(crate) const STEP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How often a broker logs again what it waits for.
+/// How often a broker repeats the log message that says what it is waiting for.
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-/// Logs what a broker waits for, when that changes and every few seconds.
+/// Logs why a starting broker is waiting for the cluster, whenever the reason changes and every few seconds.
 #[derive(Default)]
 pub(super) struct Waiting {
     logged: LoggedReason,
     at: Option<Instant>,
-    /// Why each address was last unreachable.
+    /// The last logged connection error for each address.
     causes: BTreeMap<String, LoggedReason>,
 }
 

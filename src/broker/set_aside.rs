@@ -9,11 +9,11 @@ use crate::log::disk::{Disk, Lane};
 use crate::log::set_aside::remove_expired;
 use crate::raft::blocking::on_disk;
 
-/// A sweep lists the directories of all partitions, so it runs seldom unless the period is short.
+/// The maximum interval between sweeps. A sweep lists every partition directory, so it runs rarely unless `broker.set_aside_seconds` is small.
 const SWEEP_EVERY_MAX: Duration = Duration::from_secs(3_600);
 const FIRST_SWEEP_AFTER_MAX: Duration = Duration::from_secs(30);
 
-/// Runs until it is dropped.
+/// Deletes expired set-aside files periodically until the future is dropped.
 pub(super) async fn run(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, kept_seconds: u32) {
     let every = Duration::from_secs((kept_seconds / 10).max(1).into()).min(SWEEP_EVERY_MAX);
     let mut pause = every.min(FIRST_SWEEP_AFTER_MAX);
@@ -24,7 +24,7 @@ pub(super) async fn run(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, kept_seconds
             Ok(Ok(removed)) => {
                 removed.iter().for_each(|path| tracing::info!(path, "deleted an expired set-aside file"))
             }
-            Ok(Err(error)) => tracing::warn!(%error, "could not delete expired set-aside files; it is retried"),
+            Ok(Err(error)) => tracing::warn!(%error, "could not delete expired set-aside files; will retry"),
             Err(_) => return,
         }
     }

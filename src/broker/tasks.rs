@@ -1,11 +1,11 @@
-//! The broker's background tasks, and how they hear that it stops.
+//! Spawns the broker's background tasks and signals them to stop.
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::sync::{Mutex, end_broker_on_panic};
 
-/// The broker's tasks, which end with it.
+/// The broker's background tasks, which are canceled at shutdown.
 #[derive(Default)]
 pub(crate) struct Tasks(Mutex<JoinSet<()>>);
 
@@ -24,6 +24,6 @@ impl Tasks {
 }
 
 pub(super) async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // A closed channel means that the broker is gone.
+    // A closed channel means that the broker was dropped, which also counts as stopped.
     drop(stop.wait_for(|stop| *stop).await.map(|_| ()));
 }

@@ -1,9 +1,9 @@
-//! The defaults for topics in this broker's configuration file.
+//! Converts the topic defaults in the configuration file to Kafka broker configs.
 
 use crate::config::{Config, Durability};
 use crate::machine::topic_config::Values;
 
-/// Returns the defaults that the file changes, by the broker's names of the configs.
+/// Returns the topic defaults that differ from the built-in ones, keyed by broker config name, such as `log.retention.ms`.
 #[must_use]
 pub(super) fn file_values(config: &Config) -> Values {
     let default = Config::default();

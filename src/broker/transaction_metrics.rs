@@ -1,7 +1,6 @@
-//! The metrics of transactions, counted whenever `/metrics` is read.
+//! Collects transaction metrics on each scrape of `/metrics`.
 //!
-//! No coordinator knows a hanging transaction, and the times in its records are its producer's. So the time for which
-//! a last stable offset is held counts from the first scrape that saw it there.
+//! A hanging transaction is unknown to every coordinator, and its record timestamps are set by the producer. The time for which a last stable offset has been stuck is therefore measured from the first scrape that saw that offset.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +14,10 @@ use crate::ids::{Offset, PartitionId};
 use crate::metrics::{Metrics, TransactionFigures};
 use crate::replica::ReplicaSet;
 
-/// How long the coordinators may take to count. After that a coordinator's last count is shown.
+/// How long to wait for a coordinator's counts. On timeout, its previous counts are exported.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Counts transactions.
+/// Collects the transaction metrics.
 pub(super) struct TransactionCounter {
     pub(super) transactions: Arc<Transactions>,
     pub(super) replicas: Arc<ReplicaSet>,
@@ -26,15 +25,15 @@ pub(super) struct TransactionCounter {
     pub(super) last: Mutex<Seen>,
 }
 
-/// What one scrape saw.
+/// The state carried from one scrape to the next.
 #[derive(Default)]
 pub(super) struct Seen {
     coordinators: BTreeMap<PartitionId, Census>,
-    /// Since when each partition's oldest open transaction is its oldest.
+    /// The time at which each partition's oldest open transaction was first seen to be the oldest.
     held: BTreeMap<(PartitionId, Offset), Instant>,
 }
 
-/// The counts of one coordinator.
+/// The transaction counts of one coordinator.
 struct Census {
     at: Instant,
     ids: usize,
@@ -56,11 +55,12 @@ impl TransactionCounter {
             figures.oldest_age = figures.oldest_age.max(age);
             seen.coordinators.insert(id, census);
         }
+
         let now = Instant::now();
         for replica in self.replicas.open() {
             let marks = replica.watermarks();
             let Some(first) = marks.transactions.first_open else { continue };
-            // Followers keep the time too, so that it goes on after a change of the leader.
+            // Followers track the time too, so that it does not reset after a leader change.
             let since = last.held.get(&(replica.id(), first)).copied().unwrap_or(now);
             seen.held.insert((replica.id(), first), since);
             if marks.term.is_some() {
@@ -68,6 +68,7 @@ impl TransactionCounter {
                 figures.held_max = figures.held_max.max(now - since);
             }
         }
+
         *last = seen;
         self.metrics.show_transactions(figures);
     }

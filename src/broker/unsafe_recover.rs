@@ -1,9 +1,6 @@
-//! The work of `ottla cluster unsafe-recover`: lets one broker go on with the cluster's metadata alone, after most
-//! voters of the controller's group are gone for good. No broker may run on the directory.
+//! Implements `ottla cluster unsafe-recover`, which restores the controller from one surviving broker after a majority of the controller voters are permanently lost. The broker must be stopped.
 //!
-//! The broker's replica of the controller's group gets a new incarnation and becomes the only voter. Its log counts as
-//! committed, as it stands. A lost broker that comes back with its old data directory is refused; with an empty one, it
-//! joins as a new broker. What becomes of partitions is decided when the brokers run (`broker/partitions/unclean_recovery`).
+//! The broker's controller replica gets a new incarnation and becomes the only voter, and its entire log is treated as committed. A lost broker that returns with its old data directory is rejected. With an empty directory, it joins as a new broker. Partitions are recovered later, once the brokers are running (`broker/partitions/unclean_recovery`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,31 +21,31 @@ use crate::machine::controller::{Controller, record};
 use crate::machine::{Committed, Payload};
 use crate::raft::unclean_recovery::{logged_voters, recover_as_only_voter, stored_voters};
 
-/// A partition, named by its topic and its number.
+/// A topic name and partition number.
 pub type Named = (String, i32);
 
-/// What a recovery would do, or has done.
+/// The planned or completed effects of an unsafe recovery.
 #[derive(Debug)]
 pub struct Plan {
-    /// The broker whose directory it is.
+    /// The broker that owns the data directory.
     pub me: BrokerId,
     /// The cluster's id.
     pub cluster_id: String,
-    /// The end of its log of the cluster's metadata. Another survivor's log may be longer.
+    /// The last entry in this broker's controller log. Another survivor may have a longer log.
     pub last: Option<LogId>,
-    /// The brokers that are given up.
+    /// The brokers that are declared lost.
     pub lost: Vec<BrokerId>,
-    /// The other survivors.
+    /// The other surviving brokers.
     pub left: Vec<BrokerId>,
-    /// Partitions that keep their majority.
+    /// The number of partitions that keep their quorum.
     pub whole: usize,
-    /// Partitions that go on without their majority, each with the brokers that have a replica.
+    /// The partitions that need unclean recovery, each with the brokers that have a surviving replica.
     pub recovered: Vec<(Named, Vec<BrokerId>)>,
     /// Partitions without a surviving replica.
     pub gone: Vec<Named>,
 }
 
-/// Why there was no recovery.
+/// An error that prevents an unsafe recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     /// The data directory cannot be used.
@@ -57,13 +54,13 @@ pub enum RecoverError {
     /// The journal cannot be used.
     #[error("open the journal: {0}")]
     Journal(#[from] JournalError),
-    /// A log cannot be used.
-    #[error("the log of the cluster's metadata: {0}")]
+    /// The controller log cannot be used.
+    #[error("the controller log: {0}")]
     Log(#[from] LogError),
     /// The disk failed.
     #[error("{0}")]
     Io(#[from] std::io::Error),
-    /// There must be no recovery: why.
+    /// The recovery was rejected for the given reason.
     #[error("{0}")]
     Refused(String),
 }
@@ -72,10 +69,10 @@ fn refuse<T>(why: impl Into<String>) -> Result<T, RecoverError> {
     Err(RecoverError::Refused(why.into()))
 }
 
-/// Plans a recovery without the `lost` brokers, and does it if `apply` is set. Blocks.
+/// Plans a recovery without the `lost` brokers, and carries it out if `apply` is set. Blocks on disk I/O.
 ///
 /// # Errors
-/// If a broker runs on the directory, it is damaged, there is nothing to recover, or the disk fails.
+/// Fails if a broker is running on the directory, the directory is corrupt, no recovery is needed, or a disk operation fails.
 pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> Result<Plan, RecoverError> {
     let inspected = identity::inspect(disk)?;
     if let Some(problem) = inspected.problems.first() {
@@ -85,16 +82,18 @@ pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> R
     if identity::uses_wal(disk)? {
         wal::replay(disk, &*Journal::open(Arc::clone(disk))?, Flaws::NONE)?;
     }
+
     let journal = Journal::inspect(disk.as_ref())?;
     let unknown = GroupState::default();
     let group = journal.get(&PartitionId::CONTROLLER).unwrap_or(&unknown);
     let examined = examine(disk.as_ref(), group, PartitionId::CONTROLLER)?;
     if let Some(hole) = examined.behind_checkpoint() {
         return refuse(format!(
-            "{}: what cannot be read there may have made a topic; take another survivor, or put back a copy of the data directory",
+            "{}: the unreadable entries may have created a topic; use another surviving broker, or restore the data directory from a backup",
             hole.damage
         ));
     }
+
     let controller = fold(&examined, group).map_err(|error| RecoverError::Refused(error.to_string()))?;
     let voters = voters(&examined, group)?;
     let plan = plan(&controller, &identity, examined.last(), (lost, &voters))?;
@@ -106,7 +105,7 @@ pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> R
     Ok(plan)
 }
 
-/// Returns the voters of the controller's group, as this log has them: two sets during a change.
+/// Returns the controller voters according to this log. There are two sets during a joint-consensus change.
 fn voters(examined: &Examined, group: &GroupState) -> Result<Vec<BTreeSet<ReplicaId>>, RecoverError> {
     let checkpoint = group.checkpoint();
     let mut newest = checkpoint.map(|checkpoint| stored_voters(&checkpoint.membership)).transpose()?;
@@ -121,7 +120,7 @@ fn voters(examined: &Examined, group: &GroupState) -> Result<Vec<BTreeSet<Replic
         }
     })?;
     read?;
-    newest.map_or_else(|| refuse("its log of the cluster's metadata does not say who decides on it"), Ok)
+    newest.map_or_else(|| refuse("the controller log in this directory does not list any voters"), Ok)
 }
 
 fn plan(
@@ -133,34 +132,36 @@ fn plan(
     let me = BrokerId(identity.broker_id);
     let known: BTreeSet<BrokerId> = controller.brokers().map(|(id, _)| id).collect();
     if known.is_empty() {
-        return refuse("this directory knows no brokers: its log of the cluster's metadata holds nothing");
+        return refuse("this directory knows no brokers: its controller log is empty");
     }
     let lost: BTreeSet<BrokerId> = lost.iter().copied().collect();
     if lost.contains(&me) {
-        return refuse(format!("broker {me} is the one whose directory this is: it is not lost"));
+        return refuse(format!("broker {me} owns this data directory, so it cannot be declared lost"));
     }
     if let Some(stranger) = lost.difference(&known).next() {
         let names: Vec<String> = known.iter().map(ToString::to_string).collect();
         return refuse(format!("there is no broker {stranger}; the cluster has {}", names.join(", ")));
     }
     if lost.is_empty() {
-        return refuse("no broker is said to be lost (--lost)");
+        return refuse("no lost brokers were specified (--lost)");
     }
+
     let left: Vec<BrokerId> = known.difference(&lost).copied().filter(|broker| *broker != me).collect();
-    // A broker that has a new replica by now got an empty one, which does not vote.
+    // A voter survives only if its broker still has the same replica. A replacement replica starts empty and does not vote.
     let is_whole = |replica: &&ReplicaId| {
         let now = controller.broker(replica.broker).and_then(|broker| broker.controller);
-        // A replica that an earlier, unfinished recovery has logged does not count.
+        // Ignore a replica that an earlier, interrupted recovery wrote to the log.
         let is_mine = replica.broker != me || replica.incarnation.0 == identity.controller_incarnation;
         !lost.contains(&replica.broker) && is_mine && now.is_none_or(|now| now == **replica)
     };
     if voters.iter().all(|set| 2 * set.iter().filter(is_whole).count() > set.len()) {
         let names: BTreeSet<String> = voters.iter().flatten().map(|replica| replica.broker.to_string()).collect();
         return refuse(format!(
-            "most of the brokers that decide on the cluster's metadata ({}) are left: start them with their data, and all goes on by itself",
+            "a majority of the controller voters ({}) survive: start them with their data, and the cluster will recover automatically",
             names.into_iter().collect::<Vec<_>>().join(", ")
         ));
     }
+
     let mut after = controller.clone();
     let new = ReplicaId { broker: me, incarnation: Incarnation(u64::MAX - 1) };
     let lost: Vec<BrokerId> = lost.into_iter().collect();
@@ -198,14 +199,15 @@ fn recover(
     let how = OpenAfter { clean: false };
     let (log, recovered) = Log::open(Arc::clone(disk), Arc::clone(&journal), PartitionId::CONTROLLER, config, how)?;
     if recovered.forgotten || !log.damage().is_empty() {
-        return refuse("its log of the cluster's metadata is damaged: take another survivor");
+        return refuse("the controller log in this directory is corrupt: use another surviving broker");
     }
+
     let next = controller.next_incarnation().max(FOUNDER.next()).0;
     let incarnation = Incarnation(next.max(identity.controller_incarnation + 1));
     let me = ReplicaId { broker: plan.me, incarnation };
     let records = record::encode_entry(&controller.decide_lost(&plan.lost, me));
     recover_as_only_voter(&log, &journal, me, vec![records])?;
-    // Replaced last: if this fails, the identity does not match the only voter, and the next try does all of it again.
+    // Replace the identity last. If this fails, the identity does not match the only voter, so the next attempt repeats the whole recovery.
     identity::replace(disk, &Identity { controller_incarnation: incarnation.0, ..identity.clone() })?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Raises the cluster's level, once every broker knows it and has made its directory ready (decision 15).
+//! Raises the cluster version once every broker supports the new version and has upgraded its data directory format (decision 15).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,14 +14,14 @@ use crate::net::BoxFuture;
 use crate::raft::blocking::on_disk;
 use crate::server::Upgrade;
 
-/// Raises the level when a client asks for it.
+/// Handles client requests to raise the cluster version.
 pub(super) struct Upgrader {
     membership: Weak<Membership>,
-    /// How this broker introduces itself, if there are to be others.
+    /// The source of this broker's introduction to its peers. `None` on a standalone broker.
     handler: Option<Arc<ClusterHandler>>,
 }
 
-/// A broker that the cluster knows, and where it listens for others.
+/// A registered broker and its inter-broker address.
 struct Known {
     id: BrokerId,
     directory: DirectoryId,
@@ -35,7 +35,7 @@ impl Upgrader {
 
     async fn raise(&self, membership: &Membership, to: Level, only_ask: bool) -> Result<(), String> {
         if !membership.controller.catch_up_soon().await {
-            return Err("the controller has no leader, or it does not answer: try again".to_owned());
+            return Err("the controller has no leader, or the leader is not responding: try again".to_owned());
         }
         let (level, known) = membership.controller.read(|controller| {
             let address = |broker: &Broker| {
@@ -49,31 +49,34 @@ impl Upgrader {
             return Ok(());
         }
         membership.controller.read(|controller| controller.check_level(to)).map_err(|refusal| refusal.message)?;
+
         let others: Vec<&Known> = known.iter().filter(|broker| broker.id != membership.broker).collect();
-        // Older versions do not know the calls below, so every broker first has to say that it knows the level.
+        // Check that every broker supports the target version first, because older releases do not implement the RPCs below.
         if !others.is_empty() {
             let me =
-                self.handler.as_ref().ok_or("the other brokers are not known here: cluster.seeds is not set")?.me();
+                self.handler.as_ref().ok_or("cannot contact the other brokers: cluster.seeds is not set")?.me();
             all(others.iter().map(|broker| ask(membership, &me, broker, to))).await?;
         }
         if only_ask {
             return Ok(());
         }
+
         membership.make_ready(to).await?;
         let cluster = &membership.home.identity.cluster_id;
         let make_ready = |broker: &&Known| {
             let (id, address, directory) = (broker.id, broker.address.clone(), broker.directory);
             async move {
                 let made = calls::make_ready(&membership.network, &address, cluster, directory, to).await;
-                made.map_err(|error| format!("broker {id} could not make its data directory ready: {error}"))
+                made.map_err(|error| format!("broker {id} could not upgrade its data directory: {error}"))
             }
         };
         all(others.iter().map(make_ready)).await?;
+
         let ready: BTreeMap<_, _> = known.iter().map(|broker| (broker.id, broker.directory)).collect();
         let decide = |controller: &Controller| Ok((controller.decide_level(to, &ready)?, ()));
         let raised = membership.controller.change::<_, Refusal>(decide).await;
         raised.map_err(|error| error.to_string())?;
-        tracing::info!(level = to.0, "the cluster's level is raised");
+        tracing::info!(level = to.0, "raised the cluster version");
         Ok(())
     }
 }
@@ -83,17 +86,17 @@ async fn all(steps: impl Iterator<Item = impl Future<Output = Result<(), String>
     join_all(steps).await.into_iter().collect()
 }
 
-/// Asks a broker whether it knows a level.
+/// Checks that a broker is reachable and supports the cluster version `to`.
 async fn ask(membership: &Membership, me: &Introduction, broker: &Known, to: Level) -> Result<(), String> {
     let id = broker.id;
     let away = "start it with this version, or remove it from the cluster";
     match calls::hello(&membership.network, &broker.address, me).await {
-        Err(error) => Err(format!("broker {id} does not answer ({error}): {away}")),
+        Err(error) => Err(format!("broker {id} is not responding ({error}): {away}")),
         Ok(hello) if (hello.me.broker, hello.me.directory) != (id, broker.directory) => {
-            Err(format!("another broker than {id} listens at {}: {away}", broker.address))
+            Err(format!("a broker other than {id} is listening at {}: {away}", broker.address))
         }
         Ok(hello) if hello.me.newest < to => Err(format!(
-            "broker {id} runs an older version, which knows levels up to {}: replace it first",
+            "broker {id} runs an older release, which supports cluster versions up to {}: upgrade it first",
             hello.me.newest
         )),
         Ok(_) => Ok(()),
@@ -105,17 +108,17 @@ impl Upgrade for Upgrader {
         Box::pin(async move {
             match self.membership.upgrade() {
                 Some(membership) => self.raise(&membership, to, only_ask).await,
-                None => Err("the broker stops".to_owned()),
+                None => Err("the broker is stopping".to_owned()),
             }
         })
     }
 }
 
 impl Membership {
-    /// Keeps versions that do not know the level from opening this broker's data directory from now on.
+    /// Raises the data directory's format to the cluster version `level`, so that older releases can no longer open it.
     pub(super) async fn make_ready(&self, level: Level) -> Result<(), String> {
         if level > Level::NEWEST {
-            return Err(format!("it knows levels up to {}", Level::NEWEST));
+            return Err(format!("the broker supports cluster versions up to {}", Level::NEWEST));
         }
         let home = Arc::clone(&self.home);
         let raised = on_disk(&self.disk, Lane::Flush, move || home.raise(level)).await;

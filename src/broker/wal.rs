@@ -1,4 +1,4 @@
-//! The write-ahead log at a start, and for commands that work on a data directory: it is replayed before a log is read.
+//! Replays and opens the write-ahead log (WAL). Both startup and the offline commands must replay it before they read any log.
 
 use std::io;
 use std::sync::Arc;
@@ -16,25 +16,25 @@ use crate::log::wal::{self, Replayed, Wal};
 use crate::raft::Flusher;
 use crate::raft::blocking::on_disk;
 
-/// Replays the write-ahead log if the last run has left records in it, and notes that it has none. Blocks.
+/// Replays the WAL if the last run left records in it, then marks it as empty. Blocks on disk I/O.
 pub(super) fn replay(disk: &Arc<dyn Disk>, journal: &Journal, flaws: Flaws) -> Result<Replayed, IdentityError> {
     if !identity::uses_wal(disk)? {
         return Ok(Replayed::default());
     }
     let replayed = wal::replay(disk.as_ref(), journal, flaws);
     let replayed = replayed.map_err(|source| IdentityError::Io { doing: "replay the write-ahead log", source })?;
-    // Before a log is opened, which may cut its files and give their places to other entries.
+    // Mark the WAL as empty before any log is opened. A log may then be truncated and rewritten, and a second replay would overwrite the new entries.
     identity::note_wal(disk, false)?;
     for damage in &replayed.damage {
         tracing::error!(
             damage,
-            "the write-ahead log is damaged; each partition that lacks entries is named when it is read"
+            "the write-ahead log is corrupt; each partition with missing entries is reported when its log is read"
         );
     }
     Ok(replayed)
 }
 
-/// Opens the write-ahead log after [`replay`], paused until [`activate`]. On a full disk the broker does without it. Blocks.
+/// Opens the WAL after [`replay`]. It stays paused until [`activate`] is called. Returns `None` if the disk is full, in which case the broker runs without a WAL. Blocks on disk I/O.
 pub(super) fn open(
     disk: &Arc<dyn Disk>,
     file_bytes: u64,
@@ -46,14 +46,13 @@ pub(super) fn open(
     unless_full(opened.inspect(|wal| wal.set_paused(true)))
 }
 
-/// Marks the data directory as one with a write-ahead log, and lets that accept frames. This is the last step of a start,
-/// so that a start that fails leaves a directory that versions without a write-ahead log can open.
+/// Marks the data directory as using the WAL, and unpauses the WAL. This is the last step of startup, so that after a failed start, releases without a WAL can still open the directory.
 pub(super) async fn activate(disk: &Arc<dyn Disk>, home: &Arc<DataDir>, flusher: &Flusher) -> Result<(), BrokerError> {
     let Some(wal) = flusher.wal() else { return Ok(()) };
     loop {
         let home = Arc::clone(home);
         match unless_full(on_disk(disk, Lane::Read, move || home.note_wal(true)).await?) {
-            // Another broker is raising the cluster's level.
+            // A cluster version upgrade, started by another broker, is changing the identity file.
             Err(IdentityError::Busy) => tokio::time::sleep(Duration::from_millis(10)).await,
             noted => break wal.set_paused(noted?.is_none()),
         }
@@ -64,7 +63,7 @@ pub(super) async fn activate(disk: &Arc<dyn Disk>, home: &Arc<DataDir>, flusher:
 fn unless_full<T>(outcome: Result<T, IdentityError>) -> Result<Option<T>, IdentityError> {
     match outcome {
         Err(error) if is_full(&error) => {
-            tracing::warn!("the disk has no room for the write-ahead log: small writes are slower until a restart");
+            tracing::warn!("not enough disk space for the write-ahead log: small writes will be slower until the broker restarts");
             Ok(None)
         }
         outcome => outcome.map(Some),
@@ -75,7 +74,7 @@ pub(super) fn is_full(error: &IdentityError) -> bool {
     matches!(error, IdentityError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
 }
 
-/// Has its own timer, because the bound on erasure must hold while housekeeping is slow.
+/// Cleans up the WAL once per second. This has its own timer, so that deleted data is erased from the WAL in time even when housekeeping is slow.
 pub(super) async fn keep_tidy(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
     while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop)).await.is_err() {
         flusher.tidy_wal();

@@ -1,7 +1,6 @@
-//! The cleaner: makes one pass after the other, each over the dirtiest log that has a cleaning to carry out.
+//! The log cleaner. It runs one compaction pass at a time, always on the dirtiest log that has a committed compaction pending.
 //!
-//! It works on the disk's background thread in short steps, and rests for as long as they take. So it has half of one
-//! core and of the disk's time at most, however fast these are.
+//! The cleaner works in short steps on the disk's background thread, and sleeps after each step for as long as the step took. It therefore uses at most half of one core and half of the disk's time, regardless of their speed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -23,13 +22,13 @@ use crate::raft::blocking::{check_room_to_clean, on_disk, swap};
 use crate::replica::{Replica, log_config};
 use crate::sync::Mutex;
 
-/// Less than a millisecond's work: a client's request may wait for the same core.
+/// The number of bytes processed per step. A step takes less than a millisecond, because a client request may be waiting for the same core.
 const STEP_BYTES: u64 = 1 << 20;
-/// The pauses before a pass that has failed is tried again, apart from the time that it took.
+/// The minimum and maximum backoff before a failed pass is retried. The duration of the failed pass is added to the backoff.
 const AGAIN_AFTER: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(30);
-/// A cleaned segment spans this part of `retention.ms` at most, unless it is made from a single segment.
+/// A cleaned segment spans at most `retention.ms` divided by this number, unless it is built from a single segment.
 const RETENTION_PARTS: i64 = 8;
-/// A timer wakes up to this much late, which counts as rest.
+/// How late a timer may fire. A delay up to this long is credited to the cleaner's sleep time.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
 
 pub(in crate::broker) struct Cleaner {
@@ -42,10 +41,10 @@ pub(in crate::broker) struct Cleaner {
 
 #[derive(Default)]
 struct Queue {
-    /// With their dirty ratios.
+    /// The partitions waiting for a pass, with their dirty ratios.
     waiting: BTreeMap<PartitionId, u32>,
     running: Option<PartitionId>,
-    /// Partitions whose last pass has failed.
+    /// The partitions whose last pass failed.
     blocked: BTreeMap<PartitionId, Blocked>,
 }
 
@@ -53,19 +52,19 @@ struct Queue {
 struct Blocked {
     pause: RetryPause,
     waits_for: String,
-    /// The bytes that it has lacked. To find that out again, it would read all that is dirty.
+    /// The free disk space, in bytes, that the failed pass needed. It is cached because recomputing it would read the whole dirty part of the log.
     room: Option<u64>,
 }
 
 impl Blocked {
-    /// The state after one more failed pass, with a pause that begins at `from`.
+    /// Returns the state after another failed pass, with a backoff that starts at `from`.
     fn after(last: Option<&Self>, error: &CleanError, from: Instant) -> Self {
         let waits_for = match error {
             CleanError::Room(bytes) => format!("{bytes} free bytes on the disk"),
             CleanError::Log(LogError::Damaged(damage)) => format!("a repair: {damage}"),
             error => format!("the disk: {error}"),
         };
-        // A pass ends at the first damage. If that is a new one, the last was mended, and this one soon will be.
+        // A pass stops at the first corrupt range. If this is a different range than last time, the previous one was repaired and this one probably will be soon, so reset the backoff.
         let is_damage = matches!(error, CleanError::Log(LogError::Damaged(_)));
         let last = last.filter(|last| !is_damage || last.waits_for == waits_for);
         let room = if let CleanError::Room(bytes) = error { Some(*bytes) } else { None };
@@ -84,7 +83,7 @@ impl Cleaner {
         })
     }
 
-    /// Queues a partition for a pass, unless it pauses. Returns why its last pass has failed, if it has.
+    /// Queues a partition for a compaction pass, unless it is backing off. Returns the reason if its last pass failed.
     pub(super) fn add(&self, id: PartitionId, dirty_ratio: u32) -> Option<String> {
         let mut queue = self.queue.lock();
         let blocked = queue.blocked.get(&id).cloned();
@@ -96,7 +95,7 @@ impl Cleaner {
         blocked.map(|blocked| blocked.waits_for)
     }
 
-    /// Forgets the failures of a partition that needs no pass.
+    /// Clears the failure state of a partition that no longer needs a pass.
     pub(super) fn forget(&self, id: PartitionId) {
         self.queue.lock().blocked.remove(&id);
     }
@@ -105,7 +104,7 @@ impl Cleaner {
         self.queue.lock().running == Some(id)
     }
 
-    /// Cleans until `stop` turns true.
+    /// Runs compaction passes until `stop` becomes true.
     pub(in crate::broker) async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {
@@ -124,6 +123,7 @@ impl Cleaner {
         };
         let Some(id) = next else { return self.wake.notified().await };
         let Some(replica) = self.partitions.replicas.get(id) else { return };
+
         let began = Instant::now();
         let passed = self.pass(&replica).await;
         self.partitions.metrics.compaction.took(began.elapsed());
@@ -140,7 +140,7 @@ impl Cleaner {
         let last = self.queue.lock().blocked.get(&id).cloned();
         let blocked = Blocked::after(last.as_ref(), error, Instant::now() + took);
         if last.is_none_or(|last| last.waits_for != blocked.waits_for) {
-            tracing::warn!(partition = %id, waits_for = blocked.waits_for, "a cleaning is postponed");
+            tracing::warn!(partition = %id, waits_for = blocked.waits_for, "a compaction pass is postponed");
         }
         self.queue.lock().blocked.insert(id, blocked);
     }
@@ -154,9 +154,11 @@ impl Cleaner {
         if let Some(bytes) = lacked {
             check_room_to_clean(log, bytes).await?;
         }
-        // The journal is about to name offsets of this log (`durable-before-named`).
+
+        // Flush the log first, because the journal may only refer to offsets that are durable (`durable-before-named`).
         replica.group().flushed().await.map_err(|_| LogError::Closed)?;
         log.mark_flushed();
+
         let (mut pass, mut next) = (
             Box::new(Pass::begin(log, cleaning, self.options(replica))?.starting_at(replica.log_start())),
             Instant::now(),
@@ -167,6 +169,7 @@ impl Cleaner {
             let step;
             (pass, step) = stepped.map_err(|_| LogError::Failed)??;
             metrics.stepped(step.read_bytes, step.written_bytes);
+
             let nanos =
                 (step.read_bytes + step.written_bytes).saturating_mul(1_000_000_000).checked_div(self.bytes_per_second);
             let start = if began - next < TIMER_SLACK { next } else { began };

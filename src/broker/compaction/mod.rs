@@ -1,7 +1,8 @@
-//! Compaction on this broker (decision 20). The work on a log's files is in `log/cleaned`.
+//! Schedules log compaction on this broker (decision 20). The code that rewrites segment files is in `log/cleaned`.
 //!
-//! - [`rounds`] visits the compacted partitions. In a [`visit`] a leader decides, and each replica moves its Raft cut.
-//! - [`cleaner`] carries out what is decided, one log at a time.
+//! - [`rounds`] periodically checks the compacted partitions.
+//! - [`visit`] checks one partition: the leader decides whether to compact, and each replica advances its Raft purge point.
+//! - [`cleaner`] runs the committed compaction passes, one log at a time.
 
 pub(super) mod cleaner;
 pub(super) mod rounds;

@@ -1,4 +1,4 @@
-//! Visits compacted partitions: each round those in which something goes on, and all now and then, since records age.
+//! Periodically checks compacted partitions. Active partitions are checked in every round. Idle ones are checked less often, because their records can still become eligible for compaction as they age.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::broker::tasks::stopped;
 use crate::ids::PartitionId;
 use crate::metrics::CompactionFigures;
 
-/// One in so many rounds visits all: as often as Kafka's `log.cleaner.backoff.ms`.
+/// The number of rounds between checks of all partitions. The resulting interval matches Kafka's `log.cleaner.backoff.ms`.
 const FULL_ROUND: u32 = 15;
 const VISITS_AT_ONCE: usize = 64;
 
-/// Makes rounds until `stop` turns true.
+/// Checks compacted partitions until `stop` becomes true.
 pub(in crate::broker) async fn run(cleaner: Arc<Cleaner>, tuning: Tuning, mut stop: watch::Receiver<bool>) {
     let (partitions, mut ticks) = (&cleaner.partitions, interval(tuning.compaction_round));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -30,11 +30,13 @@ pub(in crate::broker) async fn run(cleaner: Arc<Cleaner>, tuning: Tuning, mut st
             _ = ticks.tick(), if !known.is_empty() => true,
             () = partitions.compaction_due.added.notified() => false,
         };
+
         let mut due = partitions.compaction_due.take();
         if is_round {
             round = (round + 1) % FULL_ROUND;
             due.extend(known.iter().filter(|(_, last)| round == 0 || !last.is_settled).map(|(id, _)| *id));
         }
+
         let mut visits = Vec::new();
         for id in due {
             let last = known.remove(&id).unwrap_or_default();
@@ -51,6 +53,7 @@ pub(in crate::broker) async fn run(cleaner: Arc<Cleaner>, tuning: Tuning, mut st
         known.extend(
             futures::stream::iter(visits).map(Visit::run).buffer_unordered(VISITS_AT_ONCE).collect::<Vec<_>>().await,
         );
+
         if is_round || known.is_empty() {
             let figures = known.values().map(|last| last.figures);
             partitions.metrics.compaction.show(figures.fold(CompactionFigures::default(), CompactionFigures::with));

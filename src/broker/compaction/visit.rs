@@ -1,5 +1,4 @@
-//! One visit to a compacted partition. A leader notes how far all replicas are, and decides on the next cleaning. Each
-//! replica queues for the cleaner, and gives up the segments that it needs no more.
+//! The periodic compaction check of one partition. The leader records how far all replicas have compacted and decides on the next pass. Every replica queues itself for the cleaner and releases the segments that it no longer needs.
 
 use std::sync::Arc;
 
@@ -19,19 +18,19 @@ use crate::raft::blocking::{on_disk, swap};
 use crate::raft::transport::cleaned::cleaned_end;
 use crate::replica::Replica;
 
-/// What one visit leaves for the next.
+/// The state carried from one compaction check of a partition to the next.
 #[derive(Default)]
 pub(super) struct Visited {
-    /// Whether only a write or the time can bring more work.
+    /// Whether the partition has no compaction work until it is written to or its records age.
     pub(super) is_settled: bool,
     pub(super) figures: CompactionFigures,
-    /// An offset that is cleaned here, and since when the Raft cut waits to get there.
+    /// The offset compacted locally, and the time since which the Raft purge point has been waiting to advance to it.
     cut_waits: Option<(Offset, Instant)>,
-    /// While replicas are filled: a count of what they were sent, and when it last changed.
+    /// While followers are catching up: a counter of the data sent to them, and the time it last changed.
     filled: Option<(u64, Instant)>,
-    /// When `max.compaction.lag.ms` last brought a cleaning on.
+    /// The last time `max.compaction.lag.ms` triggered a pass.
     overdue: Option<Instant>,
-    /// How many requests of operators the last cleaning answers.
+    /// The number of manual compaction requests that the latest pass satisfies.
     requests: u32,
 }
 
@@ -46,18 +45,19 @@ impl Visit {
     pub(super) async fn run(mut self) -> (PartitionId, Visited) {
         self.last.is_settled = false;
         if let Err(error) = self.visit().await {
-            tracing::debug!(partition = %self.replica.id(), %error, "compaction could not look at a log; it is tried again");
+            tracing::debug!(partition = %self.replica.id(), %error, "failed to check a log for compaction; will retry");
         }
         (self.replica.id(), self.last)
     }
 
     async fn visit(&mut self) -> Result<(), LogError> {
         let (id, log) = (self.replica.id(), Arc::clone(self.replica.log()));
-        // A swap would make a pass begin again.
+        // Drop expired cleaned segments, unless a pass is running: swapping segments would restart it.
         if let Some(expired) = log.cleaned_before(self.replica.log_start()).filter(|_| !self.cleaner.is_running(id)) {
-            // If it fails, the next visit finds the same segments.
+            // Ignore errors, because the next check finds the same segments again.
             drop(swap(&log, expired).await);
         }
+
         let (leads, was_done) = (self.replica.term().is_some(), self.is_done());
         let answered = if was_done { std::mem::take(&mut self.last.requests) } else { 0 };
         let behind = if leads { self.note_cleaned().await } else { None };
@@ -67,15 +67,17 @@ impl Visit {
         if leads && was_done {
             waits_for = self.decide(&mut dirty, answered).await?.map(str::to_owned);
         }
+
         let (is_done, cleaned_bytes) = (self.is_done(), log.cleaned_bytes());
         let ratio = dirty_ratio(&dirty, cleaned_bytes);
         let blocked = if is_done { None } else { self.cleaner.add(id, ratio) };
         if is_done {
             self.cleaner.forget(id);
-            waits_for = behind.map(|broker| format!("broker {broker} to clean")).or(waits_for);
+            waits_for = behind.map(|broker| format!("broker {broker} to compact")).or(waits_for);
         } else {
             waits_for = blocked.clone().or(Some("the cleaner".to_owned()));
         }
+
         let (end, cleaned) = (log.cleaned().end, self.state().cleaned());
         self.replica.set_compaction_status(|status| {
             (status.cleaned_bytes, status.dirty_bytes, status.cleaned_end) = (cleaned_bytes, dirty.bytes, end.0);
@@ -83,6 +85,7 @@ impl Visit {
             (status.is_blocked, status.requests) = (blocked.is_some(), status.requests.saturating_sub(answered));
             self.last.is_settled = is_done && is_cut && behind.is_none() && (status.requests == 0 || !leads);
         });
+
         let age_ms = dirty.since.and_then(|since| u64::try_from(self.now().0 - since.0).ok()).unwrap_or(0);
         let figures = CompactionFigures {
             dirty_bytes: dirty.bytes,
@@ -117,12 +120,12 @@ impl Visit {
         looked.map_err(|_| LogError::Closed)?
     }
 
-    /// Returns whether a command was applied in time.
+    /// Proposes a command and returns whether it was applied before the timeout.
     async fn propose(&self, command: Command) -> bool {
         timeout(STEP_PATIENCE, self.replica.command(command.encode())).await == Ok(Ok(()))
     }
 
-    /// Appends how far all replicas have cleaned, if that is news. Returns a broker that is behind this one.
+    /// Commits the offset up to which all replicas have compacted, if it has advanced. Returns a broker that is behind this one, if there is any.
     async fn note_cleaned(&self) -> Option<BrokerId> {
         let (node, group) = (&self.cleaner.partitions.node, self.replica.group());
         let noted = self.state().cleaned().map_or(Offset(0), |(upto, _)| upto);
@@ -146,12 +149,12 @@ impl Visit {
         behind
     }
 
-    /// Lets Raft's log be purged as far as no other replica needs it. Returns whether that is all that is cleaned.
+    /// Allows the Raft log to be purged up to the offset that other replicas still need. Returns whether the purge limit has reached the end of the compacted range.
     fn move_cut(&mut self) -> bool {
         let (log, now) = (Arc::clone(self.replica.log()), Instant::now());
         let mut limit = self.state().cleaned().map_or(Offset(0), |(upto, _)| upto);
         if self.fills_replica() {
-            // Behind the next cut it would need another copy.
+            // Do not purge while a follower is catching up, or it would need another full copy of the cleaned segments.
             (limit, self.last.cut_waits) = (Offset(0), None);
         }
         if let Some((upto, _)) =
@@ -159,8 +162,9 @@ impl Visit {
         {
             limit = limit.max(upto);
         }
+
         let (has_moved, cleaned) = (log.allow_cut(limit), log.cleaned());
-        // The checkpoint of the roll may have become durable only after the last purge.
+        // Purge even if the limit has not moved: the checkpoint taken at the segment roll may have become durable since the last purge.
         let roll = self.cleaner.partitions.journal.snapshot(log.id(), cleaned.cut_limit);
         if has_moved || roll.is_some_and(|roll| roll.next_offset > Offset(0) && Some(roll.id) > log.state().purged) {
             self.replica.purge_soon();
@@ -171,8 +175,7 @@ impl Visit {
         cleaned.cut_limit == cleaned.end
     }
 
-    /// Whether this replica leads, and one that is new or behind the Raft cut gets on. One that is offline, or has no
-    /// room, must not fill this disk too.
+    /// Returns whether this replica is the leader of a follower that is catching up (new, or behind the purge point) and making progress. A follower that is offline or out of disk space is ignored, so that it cannot fill up this disk too.
     fn fills_replica(&mut self) -> bool {
         let (log, members) = (self.replica.log(), self.replica.group().members());
         let cut = log.state().purged.map(|cut| cut.index);
@@ -186,7 +189,7 @@ impl Visit {
         self.last.filled.is_some_and(|(_, since)| since.elapsed() < self.cut_patience.max(STEP_PATIENCE))
     }
 
-    /// Proposes a cleaning if one is due. Otherwise returns what it waits for.
+    /// Proposes a compaction pass if one is due. Returns the condition that compaction is waiting for, if any.
     async fn decide(&mut self, dirty: &mut Dirty, answered: u32) -> Result<Option<&'static str>, LogError> {
         let (topic, log, now) = (self.replica.config(), Arc::clone(self.replica.log()), self.now());
         let (config, requests) = (topic.compaction, self.replica.compaction_status().requests.saturating_sub(answered));
@@ -197,7 +200,8 @@ impl Visit {
         if self.cleaner.partitions.controller.read(Controller::level) < Level::COMPACTION {
             return Ok(Some("`ottla cluster upgrade`"));
         }
-        // Records that are old when they arrive, as in an import, do not bring a cleaning on at each visit.
+
+        // Rate-limit overdue passes, so that records that arrive with old timestamps, as in an import, do not trigger a pass on every check.
         let pause = Duration::from_millis(config.max_lag_ms.unsigned_abs() / 2);
         let is_overdue = dirty.bytes > 0
             && config.is_overdue(dirty.since, now)
@@ -206,11 +210,12 @@ impl Visit {
         if has_active && (requests > 0 || (is_overdue && config.is_overdue(dirty.active_since, now))) {
             let rolled = Arc::clone(&log);
             match on_disk(&log.disk(), Lane::Background, move || rolled.roll()).await.map_err(|_| LogError::Closed)? {
-                // Cleaning the sealed segments may make room.
+                // Continue even if the disk is too full to roll, because compacting the sealed segments may free space.
                 Ok(()) | Err(LogError::Full) => *dirty = self.dirty().await?,
                 Err(error) => return Err(error),
             }
         }
+
         let (state, marks) = (self.state(), self.replica.watermarks());
         let horizon = state.horizon(&config, now, marks.last_stable());
         let expires = horizon > state.cleaning().horizon && log.first_expiring().is_some_and(|first| first < horizon);
@@ -224,6 +229,7 @@ impl Visit {
                 return Ok(Some("a majority of its replicas"));
             }
         }
+
         self.last.requests = requests;
         self.last.overdue = is_overdue.then(Instant::now).or(self.last.overdue);
         let is_held = log.active_start().is_some_and(|(_, first)| marks.last_stable() < first);

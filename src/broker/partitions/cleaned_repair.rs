@@ -1,4 +1,4 @@
-//! Mends a compacted log with the cleaned segments of other replicas.
+//! Repairs a compacted log by copying cleaned segments from other replicas.
 
 use crate::log::cleaned::CleanedCopy;
 use crate::metrics::Metrics;
@@ -6,14 +6,14 @@ use crate::raft::Node;
 use crate::raft::transport::cleaned::copy;
 use crate::replica::Replica;
 
-/// Replaces each damaged cleaned segment. The error says what is left, and why.
+/// Replaces each corrupt cleaned segment with a copy from another replica. The error lists the ranges that are still corrupt, with the reasons.
 pub(super) async fn mend(node: &Node, replica: &Replica, metrics: &Metrics) -> Result<(), String> {
     let (log, mut left) = (replica.log(), Vec::new());
     for damage in log.cleaned_damage() {
         match copy_from_any(node, replica, || CleanedCopy::of_damaged(log, damage.segment.first_offset)).await {
             Ok(()) => {
                 metrics.mended_ranges.inc();
-                tracing::warn!(partition = %log.id(), %damage, "a damaged range is whole again");
+                tracing::warn!(partition = %log.id(), %damage, "repaired a corrupt range");
             }
             Err(why) => left.push(format!("{damage}: {why}")),
         }
@@ -21,8 +21,7 @@ pub(super) async fn mend(node: &Node, replica: &Replica, metrics: &Metrics) -> R
     if left.is_empty() { Ok(()) } else { Err(left.join("; ")) }
 }
 
-/// Copies the result of the last cleaning, if damage that no replica could lend keeps this one from it. The others may
-/// have purged those entries; this one then does, too.
+/// Copies the output of the last compaction pass from another replica, if an unrepairable corrupt range prevents this replica from running the pass itself. The other replicas may have purged the affected entries, and after the copy this replica purges them too.
 pub(super) async fn copy_past_damage(node: &Node, replica: &Replica) {
     let (log, upto) = (replica.log(), replica.cleaning().upto);
     if log.cleaned().end < upto
@@ -30,11 +29,11 @@ pub(super) async fn copy_past_damage(node: &Node, replica: &Replica) {
         && replica.group().flushed().await.is_ok()
         && copy_from_any(node, replica, || Some(CleanedCopy::whole(log, upto))).await.is_ok()
     {
-        tracing::warn!(partition = %log.id(), %upto, "cleaned segments were copied in the place of damaged entries");
+        tracing::warn!(partition = %log.id(), %upto, "replaced corrupt entries with cleaned segments from another replica");
     }
 }
 
-/// Tries one replica after the other, as long as `begin` says that a copy is needed.
+/// Tries to copy from each live replica in turn, until a copy succeeds or `begin` returns `None` because none is needed.
 async fn copy_from_any(node: &Node, replica: &Replica, begin: impl Fn() -> Option<CleanedCopy>) -> Result<(), String> {
     let mut refusals = Vec::new();
     for other in replica.group().others().into_iter().filter(|other| node.is_alive(other.broker)) {

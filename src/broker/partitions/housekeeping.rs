@@ -1,5 +1,4 @@
-//! Housekeeping of partitions that were written to: retention, checkpoints, background flushes. An idle partition is
-//! visited only now and then, for retention by time and for idle producers.
+//! Periodic maintenance of active partitions: retention, checkpoints and background flushes. Idle partitions are checked less often, and only for time-based retention and producer expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,27 +24,25 @@ use crate::metrics::Metrics;
 use crate::raft::blocking::on_disk;
 use crate::replica::Replica;
 
-/// How often the bytes that a restart would read are checked: a broker writes a few hundred MB meanwhile at most.
+/// How often to check the number of bytes that crash recovery would replay. A broker writes at most a few hundred MB in this time.
 const TICK: Duration = Duration::from_millis(250);
-/// Ticks between visits to the partitions that were written to: once a second.
+/// The number of ticks between checks of recently written partitions, which amounts to one second.
 const BUSY_ROUND: u32 = 4;
-/// Seconds between visits to all partitions, at which what was written gets a checkpoint.
+/// Seconds between checks of all partitions. Each of these checks also checkpoints any new writes.
 const FULL_ROUND: u32 = 30;
-/// Seconds between checks of retention by time: Kafka's `log.retention.check.interval.ms`. Records that are old when
-/// they arrive, as in an import, can be read for as long as with Kafka.
+/// Seconds between checks of time-based retention. This matches Kafka's `log.retention.check.interval.ms`, so records that arrive with old timestamps, as in an import, stay readable for as long as in Kafka.
 const TIME_ROUND: u32 = 300;
-/// Seconds between checks of all group offsets for those that have expired. Kafka's
-/// `offsets.retention.check.interval.ms` is twice as long. Those of a deleted topic are forgotten within seconds.
+/// Seconds between scans for expired consumer offsets, half of Kafka's `offsets.retention.check.interval.ms`. Offsets of deleted topics are removed within seconds, independently of this scan.
 const OFFSETS_ROUND: u32 = TIME_ROUND;
-/// The most bytes that a restart reads. If more were appended since the partitions' last checkpoints, all get new ones.
+/// The maximum number of bytes that crash recovery should replay. Once more has been appended since the last checkpoints, all partitions are checkpointed.
 const REPLAY_BYTES_MAX: u64 = 256 << 20;
-/// Seconds between checks for replicas whose Raft core has ended.
+/// Seconds between checks for replicas whose Raft core has terminated.
 const ENDED_ROUND: u32 = 5;
-/// The same for all coordinators together.
+/// The timeout for expiring consumer offsets, across all coordinators.
 const OFFSETS_PATIENCE: Duration = Duration::from_secs(30);
 const TURNS_AT_ONCE: usize = 64;
 
-/// Visits partitions until `stop` turns true. Producers that have written nothing for `idle` are forgotten.
+/// Runs housekeeping until `stop` becomes true. Producer ids expire after `idle` without a write.
 pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: watch::Receiver<bool>) {
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -70,15 +67,17 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
         if !(second || woken || checkpoint_is_due) {
             continue;
         }
+
         round = (round + u32::from(second)) % TIME_ROUND;
         let look = Round { full: second && round.is_multiple_of(FULL_ROUND), by_time: second && round == 0 };
         let checkpoint = look.full || checkpoint_is_due;
         let looked_at = turns_due(&partitions, &mut busy, look, (second, checkpoint));
         has_marks |= looked_at.iter().any(|turn| turn.touched);
-        // Each turn waits for its partition's own tasks: one after another, a thousand busy ones would take seconds.
+        // Run the jobs concurrently. Each waits for its partition's tasks, so a thousand busy partitions would take seconds in sequence.
         let turns =
             futures::stream::iter(looked_at).map(|turn| turn.run(&partitions, look)).buffer_unordered(TURNS_AT_ONCE);
         tell(&partitions.controller, &turns.filter_map(std::future::ready).collect::<Vec<_>>().await);
+
         if second {
             partitions.flusher.room.look();
         }
@@ -87,12 +86,12 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
             busy.clear();
         }
         if second && std::mem::take(&mut has_marks) {
-            // Marks alone are not synced soon, and without a recent one recovery takes damage for a tail that was never
-            // synced. If this sync fails, the journal stops, and the next task that waits for it notices.
+            // Flushed marks do not trigger a journal sync on their own, and without a recent mark, recovery would mistake corruption for an unsynced tail. The result can be ignored: a failed sync stops the journal, and the next task that waits on it sees the error.
             partitions.journal.sync(Box::new(drop));
         }
+
         if look.full {
-            // Brokers that had not heard of a topic's deletion may have said once more which of them leads it.
+            // A broker that has not seen a topic deletion yet may have announced a leader for that topic again, so clear those entries.
             partitions.forget_deleted(&Scope::all());
             let disk = Arc::clone(&partitions.disk);
             partitions.disk.offload(Lane::Background, Box::new(move || disk.close_idle()));
@@ -107,7 +106,7 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
     }
 }
 
-/// Returns the work of a round, and notes which partitions are `busy`. With `checkpoint`, all that are awake get one.
+/// Returns the jobs for one housekeeping round and updates the set of `busy` partitions. If `checkpoint` is set, every partition that is not hibernating gets a checkpoint.
 fn turns_due(
     partitions: &Partitions,
     busy: &mut BTreeSet<PartitionId>,
@@ -115,7 +114,7 @@ fn turns_due(
     (second, checkpoint): (bool, bool),
 ) -> Vec<Turn> {
     let mut looked_at = Vec::new();
-    // Nothing changes in a partition that rests, but its configs and the age of its records.
+    // Skip hibernating partitions unless their config has changed or time-based retention is due. Nothing else about them can change.
     let is_due = |replica: &Replica| {
         look.by_time
             || replica.is_touched()
@@ -128,7 +127,7 @@ fn turns_due(
         if touched {
             busy.insert(replica.id());
         }
-        // A partition that has just become idle gets a checkpoint: even after a crash, nothing has to be read back.
+        // Checkpoint a partition that has just become idle, so that crash recovery has nothing to replay for it.
         let checkpoint = checkpoint || (was_busy && !touched);
         if touched || look.full || checkpoint {
             looked_at.push(Turn { replica, touched, checkpoint });
@@ -138,8 +137,7 @@ fn turns_due(
 }
 
 impl Partitions {
-    /// Forgets offsets of topics that were deleted since version `compared` of the controller's state. Checks all
-    /// offsets instead if `all` is set, if there is no such version, or if too much has changed since.
+    /// Removes the consumer offsets of topics deleted since metadata version `compared`. Scans all offsets for expiry instead if `all` is set, if `compared` is `None`, or if too much has changed since that version.
     async fn forget_offsets(&self, compared: &mut Option<u64>, all: bool) {
         if all {
             *compared = None;
@@ -150,22 +148,23 @@ impl Partitions {
         if let Some(names) = &mut deleted {
             names.retain(|name| controller.topic_id(name).is_none());
         }
+
         if deleted.as_ref().is_none_or(|names| !names.is_empty()) {
             let catch_up = self.controller.catch_up();
             let forgetting =
                 self.coordinators.expire_offsets(deleted, catch_up, move |topic| controller.topic_id(topic));
             match tokio::time::timeout(OFFSETS_PATIENCE, forgetting).await {
                 Ok(true) => {}
-                // The controller has no leader now, or cannot be reached. This is tried again in a second.
+                // The controller is leaderless or unreachable. The next round retries in one second.
                 Ok(false) => return,
-                Err(_) => tracing::warn!("forgetting old offsets takes too long; it is tried again"),
+                Err(_) => tracing::warn!("timed out expiring consumer offsets; will retry"),
             }
         }
         *compared = Some(version);
     }
 }
 
-/// The work on one partition in a round.
+/// The housekeeping work for one partition in one round.
 struct Turn {
     replica: Arc<Replica>,
     touched: bool,
@@ -183,7 +182,7 @@ impl Turn {
         if self.checkpoint {
             self.replica.group().checkpoint().await;
         }
-        // Emptying a partition rolls its log, so a busy one is emptied only as often as it gets a checkpoint.
+        // Emptying a partition rolls its log, so a busy partition with `retention.bytes=0` is only emptied when it is checkpointed.
         let may_empty = self.checkpoint && self.replica.config().retention_bytes == Some(0);
         if self.touched || look.full || may_empty {
             visit(partitions, &self.replica, look, may_empty).await
@@ -193,15 +192,14 @@ impl Turn {
     }
 }
 
-/// What retention has deleted from a partition.
+/// The records that retention deleted from one partition.
 struct Expired {
     topic: TopicId,
     records: i64,
     by: RetentionRules,
 }
 
-/// Logs what retention has deleted, one line for each topic. Operators look for it when records are gone that were just
-/// written, for example with timestamps in seconds.
+/// Logs one line per topic with the number of records that retention deleted. Operators look for this line when new records disappear, for example because their timestamps are in seconds.
 fn tell(controller: &ControllerHandle, expired: &[Expired]) {
     let mut topics: BTreeMap<TopicId, (u32, i64, RetentionRules)> = BTreeMap::new();
     for Expired { topic, records, by } in expired {
@@ -234,24 +232,26 @@ async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round, ma
         Ok(Ok(Some(due))) => expired = move_log_start(&partitions.metrics, replica, due).await,
         Ok(Ok(None)) | Err(_) => {}
         Ok(Err(error)) => {
-            tracing::warn!(partition = %replica.id(), %error, "retention could not look at the segments")
+            tracing::warn!(partition = %replica.id(), %error, "retention failed to check the segments")
         }
     }
+
     if replica.take_purgeable() {
         let ended = Arc::clone(replica);
         let ended = on_disk(&partitions.disk, Lane::Background, move || ended.roll_below_log_start()).await;
         if let Ok(Err(error)) = ended {
-            tracing::warn!(partition = %replica.id(), %error, "the active segment could not be ended");
+            tracing::warn!(partition = %replica.id(), %error, "failed to roll the active segment");
         }
         replica.group().checkpoint().await;
         if replica.log_start().max(replica.log().cleaned().cut_limit).0 > 0 {
-            // A purge sees only checkpoints that are durable, and none follows until log start moves again.
+            // Sync the journal first. A purge only uses durable checkpoints, and the next purge does not run until the log start offset advances again.
             let (done, synced) = tokio::sync::oneshot::channel();
             partitions.journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
             drop(tokio::time::timeout(STEP_PATIENCE, synced).await);
         }
         replica.group().purge().await;
     }
+
     if round.full {
         replica.log().retry_removal();
         replica.group().flusher().flush_soon();
@@ -262,17 +262,17 @@ async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round, ma
 async fn move_log_start(metrics: &Metrics, replica: &Arc<Replica>, due: NewLogStart) -> Option<Expired> {
     let before = replica.watermarks().log_start;
     let Ok(moved) = tokio::time::timeout(STEP_PATIENCE, replica.move_log_start(due.log_start)).await else {
-        tracing::warn!(partition = %replica.id(), "moving log start takes too long: its group has no majority, or no room; it is tried again");
+        tracing::warn!(partition = %replica.id(), "timed out advancing the log start offset: the partition has no quorum or no disk space; will retry");
         return None;
     };
     match moved {
         Ok(()) => {
             metrics.log_start_moves.inc();
-            tracing::debug!(partition = %replica.id(), log_start = %due.log_start, by = %due.by, "retention moved log start");
+            tracing::debug!(partition = %replica.id(), log_start = %due.log_start, by = %due.by, "retention advanced the log start offset");
             Some(Expired { topic: replica.id().topic, records: due.log_start.0 - before.0, by: due.by })
         }
         Err(error) => {
-            tracing::warn!(partition = %replica.id(), %error, "retention could not move log start; it is tried again");
+            tracing::warn!(partition = %replica.id(), %error, "retention failed to advance the log start offset; will retry");
             None
         }
     }

@@ -1,11 +1,8 @@
-//! Replaces page-cache replicas whose page cache was lost.
+//! Replaces replicas with page-cache durability after the page cache was lost.
 //!
-//! Such a replica may have lost what it acknowledged, and must not vote as if it had it (`forgotten-never-votes`). So
-//! the controller gives it a new incarnation before its group is opened, and the group's leader fills it.
+//! Such a replica may have lost entries that it acknowledged, so it must not vote as if it still had them (`forgotten-never-votes`). The controller therefore gives it a new incarnation before its Raft group is opened, and the leader then brings it up to date.
 //!
-//! A group's only voter goes on with what has survived: no other replica has more, and no client was promised a sync.
-//! So do the replicas of a group without a leader, since the power may have gone everywhere at once. If all of them
-//! began anew, nothing would be left. They elect one of those that have most.
+//! There are two exceptions, in which a replica continues with the data that survived. The first is a group's only voter: no other replica has more data, and clients were never promised a sync. The second is a leaderless group, because all of its brokers may have lost power at once. Replacing every replica would leave no data, so they instead elect one of the most up-to-date replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -25,12 +22,12 @@ use crate::machine::controller::{Controller, Scope};
 use crate::machine::topic_config::Durability;
 use crate::raft::blocking::on_disk;
 
-/// If most replicas of a group have lost nothing, they have a leader by then. No replica here may vote before.
+/// How long to wait for partitions to have a leader. A partition elects one within this time if a majority of its replicas are intact. Local replicas must not vote during the wait.
 const LEADERS_HEARD_AFTER: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl Partitions {
-    /// Returns those of the partitions with several replicas that have no leader.
+    /// Waits for the replicated partitions in `wanted` to have a leader, and returns the ones that are still leaderless at the timeout.
     async fn without_leader(&self, wanted: &BTreeMap<PartitionId, Wanted>) -> BTreeSet<PartitionId> {
         let shared = wanted.iter().filter(|(_, wanted)| wanted.is_shared).map(|(id, _)| *id);
         let mut orphans: BTreeSet<PartitionId> = shared.collect();
@@ -44,28 +41,30 @@ impl Partitions {
         }
     }
 
-    /// Has the controller replace this broker's page-cache replicas if the page cache was lost, before any is opened.
+    /// Asks the controller to replace this broker's page-cache replicas if the page cache was lost. Must be called before any partition is opened.
     ///
     /// # Errors
-    /// If the controller or the data directory cannot record it. No partition may be opened then.
+    /// Fails if the controller or the data directory cannot record the replacement. In that case, no partition may be opened.
     pub(crate) async fn replace_lost_replicas(&self, home: &Arc<DataDir>, boot_id: &str) -> Result<(), BrokerError> {
         if !home.lost_page_cache(boot_id) || self.node.flaws().has(Flaw::ForgottenVotes) {
             return Ok(());
         }
+
         let mut wanted = self.wanted(&Scope::all());
-        // The note names topics that were switched to `fsync` since the power went. The configs name those of an
-        // earlier version, which kept no note.
+        // Check both sources. The `page-cache-topics` file covers topics that were switched to `fsync` after the power loss. The topic config covers data written by older releases, which did not have that file.
         wanted.retain(|id, wanted| {
             self.page_cache_topics.has(id.topic) || wanted.config.durability == Durability::PageCache
         });
+
         let orphans = self.without_leader(&wanted).await;
         for id in &orphans {
             tracing::error!(
                 topic = wanted[id].name, partition = %id,
-                "the page cache was lost since this partition was written to, and no broker leads it: it goes on with what has survived, and acknowledged \
-                 records may be gone"
+                "the page cache was lost and the partition has no leader: continuing with the data that survived; \
+                 acknowledged records may be lost"
             );
         }
+
         let wanted = wanted.into_iter().filter(|(id, _)| !orphans.contains(id));
         let names: BTreeMap<PartitionId, (String, ReplicaId)> =
             wanted.map(|(id, wanted)| (id, (wanted.name, wanted.me))).collect();
@@ -74,19 +73,21 @@ impl Partitions {
             |controller: &Controller| Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()));
         if let Err(error) = self.controller.change(replace).await {
             return Err(BrokerError::Controller(format!(
-                "replace the page-cache replicas that a power cut made forget: {error}"
+                "replace the page-cache replicas that may have lost data in a power failure: {error}"
             )));
         }
+
         for (id, wanted) in self.wanted(&Scope::all()) {
             if let Some((name, old)) = names.get(&id) {
                 tracing::warn!(
                     topic = name, partition = %id, old = old.incarnation.0, new = wanted.me.incarnation.0,
-                    "the page cache was lost since this partition was written to, and acknowledged records may be gone with it: it goes on \
-                     as a new replica with what has survived"
+                    "the page cache was lost, possibly including acknowledged records: continuing as a new replica \
+                     with the data that survived"
                 );
             }
         }
-        // Recorded last: if the broker crashes before, the next start still knows that the page cache was lost.
+
+        // Update `life.toml` last, so that after a crash before this point, the next start still knows that the page cache was lost.
         let (home, boot_id) = (Arc::clone(home), boot_id.to_owned());
         on_disk(&self.disk, Lane::Read, move || home.record(LifeState::Running, &boot_id)).await??;
         Ok(())

@@ -1,12 +1,11 @@
-//! The partitions that this broker holds: opened and closed as the controller says, looked after while they are open,
-//! and recovered when something was lost.
+//! Manages the partitions hosted on this broker: opens and closes them as the controller assigns them, maintains them while they are open, and recovers them after data loss.
 //!
-//! - [`reconcile`], [`open`], [`reopen`]: this broker holds what the controller says.
-//! - [`housekeeping`]: retention, checkpoints and flushes; [`producer_expiry`].
-//! - [`scrub`], [`online_repair`]: damage is found, and mended with what other replicas have.
-//! - [`rest`]: idle partitions give their Raft cores back.
-//! - [`page_cache`], [`lost_page_cache`]: what a power cut may have taken.
-//! - [`unclean_recovery`]: partitions that go on without their majority, as the operator said.
+//! - [`reconcile`], [`open`], [`reopen`]: keep the local replicas in line with the controller's assignments.
+//! - [`housekeeping`], [`producer_expiry`]: run retention, checkpoints, flushes and producer id expiry.
+//! - [`scrub`], [`online_repair`]: detect corruption and repair it from other replicas.
+//! - [`rest`]: hibernates the Raft cores of idle partitions.
+//! - [`page_cache`], [`lost_page_cache`]: handle the loss of unsynced writes after a power failure.
+//! - [`unclean_recovery`]: recovers partitions that have permanently lost their quorum.
 
 mod cleaned_repair;
 pub(super) mod housekeeping;

@@ -1,8 +1,6 @@
-//! Mends damage in this broker's logs: puts in its place the entries that other replicas hold.
+//! Repairs corrupt ranges in this broker's logs with entries fetched from other replicas.
 //!
-//! Damage that a start finds is mended before the group is opened. Until then the replica takes part in nothing. Damage
-//! that a reader or the scrub finds later is mended while the group goes on, and is not served meanwhile. If it cannot
-//! be mended at once, a leader hands over. Without another replica, it stays until the operator runs `ottla repair`.
+//! Corruption found at startup is repaired before the Raft group is opened, so the replica neither votes nor replicates until then. Corruption found later, by a read or by the scrub, is repaired while the group keeps running, and the corrupt range is not served in the meantime. If the first repair attempt fails on a leader, it transfers leadership. If there is no other replica, the corruption remains until the operator runs `ottla repair`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
@@ -29,43 +27,43 @@ use crate::raft::transport::link::Link;
 use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
-/// The first pause before damage is mended again, and the longest.
+/// The initial backoff before a failed repair is retried.
 pub(super) const AGAIN_AFTER: Duration = Duration::from_millis(500);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(30);
-/// Groups that are mended at the same time.
+/// The maximum number of logs repaired concurrently.
 const AT_ONCE: usize = 4;
 
-/// Is told of damage, and remembers which logs have some.
+/// Receives corruption reports and tracks which logs need a repair.
 pub(crate) struct ReplicaRepair {
     due: Mutex<BTreeSet<PartitionId>>,
     wake: Notify,
     metrics: Arc<Metrics>,
-    /// This broker's node in the cluster; `None` if there are to be no others.
+    /// This broker's Raft node, used to reach the other replicas.
     node: Arc<Node>,
     controller: OnceLock<Weak<ControllerHandle>>,
 }
 
-/// Tells the replica repair of one log's damage.
+/// Forwards the corruption reports of one log to `ReplicaRepair`.
 struct DamageObserver {
     id: PartitionId,
-    /// The node that the repair works with holds the log.
+    /// A weak reference that avoids a cycle: `ReplicaRepair` owns the node, and the node owns the log.
     replica_repair: Weak<ReplicaRepair>,
 }
 
 impl DamageHandler for DamageObserver {
     fn found(&self, damage: &Damage) {
         let Some(replica_repair) = self.replica_repair.upgrade() else {
-            tracing::error!(partition = %self.id, %damage, "a range of the log is damaged; the broker has stopped");
+            tracing::error!(partition = %self.id, %damage, "a range of the log is corrupt; the broker has stopped");
             return;
         };
         replica_repair.metrics.corrupt_ranges.inc();
         if self.mends() {
-            tracing::error!(partition = %self.id, %damage, "a range of the log is damaged; it is fetched from another replica");
+            tracing::error!(partition = %self.id, %damage, "a range of the log is corrupt; fetching it from another replica");
             replica_repair.add_due(self.id);
         } else {
             tracing::error!(
                 partition = %self.id, %damage,
-                "a range of the log is damaged and is not served; no other replica has it: run `ottla repair`"
+                "a range of the log is corrupt and is not served; no other replica has it: run `ottla repair`"
             );
         }
     }
@@ -87,28 +85,29 @@ impl ReplicaRepair {
         Arc::new(Self { due, wake, metrics: Arc::clone(metrics), node: Arc::clone(node), controller })
     }
 
-    /// Sets the controller, which knows where replicas are.
+    /// Sets the controller handle used to look up replica assignments, and returns it.
     pub(crate) fn set_controller(&self, controller: Arc<ControllerHandle>) -> Arc<ControllerHandle> {
         drop(self.controller.set(Arc::downgrade(&controller)));
         controller
     }
 
-    /// Mends damage that is found in a log from now on, and lets other brokers borrow from it.
+    /// Registers a log, so that corruption found in it is repaired and other brokers can fetch entries from it for their own repairs.
     pub(crate) fn watch(self: &Arc<Self>, log: &Arc<Log>) {
         log.set_damage_handler(Box::new(DamageObserver { id: log.id(), replica_repair: Arc::downgrade(self) }));
         self.node.groups().lend(log);
+
         let cleaned = log.cleaned_damage();
         cleaned
             .iter()
-            .for_each(|damage| tracing::error!(partition = %log.id(), %damage, "a range of the log is damaged"));
+            .for_each(|damage| tracing::error!(partition = %log.id(), %damage, "a range of the log is corrupt"));
         let known = log.damage().len() + cleaned.len();
-        self.metrics.corrupt_ranges.inc_by(u64::try_from(known).expect("a count fits"));
+        self.metrics.corrupt_ranges.inc_by(u64::try_from(known).expect("a count fits in u64"));
         if known > 0 && !log.mends_damage() {
-            tracing::error!(partition = %log.id(), "what is damaged is not served, and no other replica has it; run `ottla repair`");
+            tracing::error!(partition = %log.id(), "corrupt ranges are not served, and no other replica has them; run `ottla repair`");
         }
     }
 
-    /// Returns the other brokers that have a group's log, those that are heard first.
+    /// Returns the other brokers that host a replica of the partition, with reachable brokers first.
     pub(super) fn peers(&self, id: PartitionId) -> Vec<BrokerId> {
         let Some(controller) = self.controller.get().and_then(Weak::upgrade) else { return Vec::new() };
         let me = self.node.me();
@@ -125,7 +124,7 @@ impl ReplicaRepair {
         peers
     }
 
-    /// Returns those of [`Self::peers`] that are heard.
+    /// Returns the reachable brokers among [`Self::peers`].
     pub(super) fn heard(&self, id: PartitionId) -> BTreeSet<BrokerId> {
         self.peers(id).into_iter().filter(|peer| self.node.is_alive(*peer)).collect()
     }
@@ -134,28 +133,29 @@ impl ReplicaRepair {
         self.peers(id).into_iter().filter_map(|peer| self.node.peers().link(peer)).collect()
     }
 
-    /// Has a group's log mended soon.
+    /// Schedules a repair of the partition's log.
     pub(super) fn add_due(&self, id: PartitionId) {
         self.due.lock().insert(id);
         self.wake.notify_one();
     }
 
-    /// Mends all damage of a log that can be mended. The error says what is left, and why.
+    /// Repairs as many corrupt ranges of a log as possible. The error lists the remaining ranges, with the reasons.
     pub(crate) async fn mend(&self, log: &Arc<Log>) -> Result<(), String> {
         let links = self.links(log.id());
         self.mend_by(log, &links).await
     }
 
-    /// Like [`Self::mend`], with the entries that these peers hold.
+    /// Repairs a log like [`Self::mend`], but fetches the entries from the peers in `links`.
     pub(crate) async fn mend_by(&self, log: &Arc<Log>, links: &[Arc<Link>]) -> Result<(), String> {
         loop {
             let (disk, looked_at) = (log.disk(), Arc::clone(log));
             let found =
                 on_disk(&disk, Lane::Read, move || looked_at.gaps()).await.map_err(|error| error.to_string())?;
             let found = found.map_err(|error| error.to_string())?;
+
             let mut left: Vec<String> = Vec::new();
             left.extend(
-                found.unproven.iter().map(|damage| format!("{damage}: nothing says which entries stood there")),
+                found.unproven.iter().map(|damage| format!("{damage}: cannot determine which entries the range contained")),
             );
             let mut has_mended = false;
             for gap in found.gaps {
@@ -164,11 +164,12 @@ impl ReplicaRepair {
                     Ok(from) => {
                         has_mended = true;
                         self.metrics.mended_ranges.inc();
-                        tracing::warn!(partition = %log.id(), %damage, %from, "a damaged range is whole again");
+                        tracing::warn!(partition = %log.id(), %damage, %from, "repaired a corrupt range");
                     }
                     Err(why) => left.push(format!("{damage}: {why}")),
                 }
             }
+
             if left.is_empty() {
                 return Ok(());
             }
@@ -179,7 +180,7 @@ impl ReplicaRepair {
     }
 }
 
-/// Fills a gap with the entries of one peer after the other. Returns the peer that had the last of them.
+/// Fills a gap in the log with entries fetched from each peer in turn. Returns the peer that supplied the last entries.
 async fn fill(log: &Arc<Log>, mut gap: Gap, links: &[Arc<Link>]) -> Result<String, String> {
     let mut refusals = Vec::new();
     for link in links {
@@ -211,12 +212,12 @@ async fn fill(log: &Arc<Log>, mut gap: Gap, links: &[Arc<Link>]) -> Result<Strin
     Err(if refusals.is_empty() { "no other replica can be reached".to_owned() } else { refusals.join("; ") })
 }
 
-/// When to try again to mend a log.
+/// The backoff state for repairing one log.
 pub(super) struct RetryState {
-    /// The last pause; none if a broker has come back since.
+    /// The current backoff. It is reset to `None` when a peer comes back online.
     pause: Option<RetryPause>,
     logged: LoggedReason,
-    /// The other brokers with that log that were heard at the last check.
+    /// The peers hosting this log that were reachable at the last check.
     pub(super) heard: BTreeSet<BrokerId>,
 }
 
@@ -225,8 +226,7 @@ impl RetryState {
         Self { pause: None, logged: LoggedReason::default(), heard: BTreeSet::new() }
     }
 
-    /// Returns whether to try again: the pause is over, or a broker is back that may have what is missing. To be asked
-    /// each [`AGAIN_AFTER`].
+    /// Returns whether to retry the repair now, either because the backoff has expired or because a peer that may have the missing entries is back online. Call this once every [`AGAIN_AFTER`].
     pub(super) fn is_due(&mut self, heard: BTreeSet<BrokerId>) -> bool {
         let is_new = !heard.is_subset(&self.heard);
         if is_new {
@@ -236,16 +236,16 @@ impl RetryState {
         is_new || self.pause.is_none_or(|pause| pause.until <= Instant::now())
     }
 
-    /// Lengthens the pause, since damage is left. Each reason is logged once.
+    /// Records a failed repair and increases the backoff. The reason is logged only when it changes.
     pub(super) fn failed(&mut self, id: PartitionId, why: &str) {
         if self.logged.is_news(why) {
-            tracing::error!(partition = %id, why, "damage could not be mended; it is tried again");
+            tracing::error!(partition = %id, why, "failed to repair a corrupt log; will retry");
         }
         self.pause = Some(RetryPause::after(self.pause, AGAIN_AFTER..=AGAIN_AFTER_MAX, Instant::now()));
     }
 }
 
-/// Mends what is found, until `stop` turns true.
+/// Repairs reported corruption until `stop` becomes true.
 pub(crate) async fn run(
     repair: Arc<ReplicaRepair>,
     controller: Arc<ControllerHandle>,
@@ -253,7 +253,7 @@ pub(crate) async fn run(
     mut stop: watch::Receiver<bool>,
 ) {
     let mut again: BTreeMap<PartitionId, RetryState> = BTreeMap::new();
-    // A copy of cleaned segments can take long. Other groups do not wait for it.
+    // Repair several logs concurrently, so that a slow copy of cleaned segments does not delay other partitions.
     let (mut due, mut under_way, mut mending) = (VecDeque::new(), BTreeSet::new(), FuturesUnordered::new());
     loop {
         let mut found = std::mem::take(&mut *repair.due.lock());
@@ -266,6 +266,7 @@ pub(crate) async fn run(
             found.remove(id);
         }
         due.extend(found);
+
         while under_way.len() < AT_ONCE
             && let Some(id) = due.iter().position(|id| !under_way.contains(id)).and_then(|at| due.remove(at))
         {
@@ -273,6 +274,7 @@ pub(crate) async fn run(
             under_way.insert(id);
             mending.push(async move { (id, repair.mend_group(controller, replicas, id, is_first).await) });
         }
+
         let rests = if again.is_empty() { AGAIN_AFTER_MAX } else { AGAIN_AFTER };
         tokio::select! {
             biased;
@@ -288,12 +290,13 @@ pub(crate) async fn run(
             () = tokio::time::sleep(rests) => {}
         }
     }
-    // What has begun to write is not cut short.
+
+    // Let the repairs in progress finish, so that no write is interrupted.
     mending.count().await;
 }
 
 impl ReplicaRepair {
-    /// Mends a group's log. If the first attempt fails, a leader hands over to another replica.
+    /// Repairs the log of one Raft group. If the first attempt fails and this replica is the leader, transfers leadership to another replica.
     async fn mend_group(
         &self,
         controller: &ControllerHandle,
@@ -307,6 +310,7 @@ impl ReplicaRepair {
             (None, PartitionId::CONTROLLER) => Arc::clone(controller.log()),
             (None, _) => return Ok(()),
         };
+
         let mut mended = self.mend(&log).await;
         if let Some(replica) = &replica {
             if mended.is_err() {
@@ -314,8 +318,9 @@ impl ReplicaRepair {
             }
             mended = cleaned_repair::mend(&self.node, replica, &self.metrics).await.and(mended);
         }
+
         if log.is_closed() {
-            // What is left is mended when the log is opened again.
+            // Any remaining corruption is repaired when the log is reopened.
             return Ok(());
         }
         if mended.is_err() && is_first {

@@ -1,4 +1,4 @@
-//! Opens a group's log, restores its machine, and starts the group.
+//! Opens a Raft group: recovers its log, restores its state machine and starts it.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -38,16 +38,16 @@ use crate::replica::set::HostedPartition;
 use crate::replica::{Publisher, Replica, close_log, log_config};
 use crate::sync::Mutex;
 
-/// The segment size of the controller's log: small, so that snapshots free space soon.
+/// The segment size of the controller log. It is small so that snapshots free disk space quickly.
 pub(crate) const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// How often a new partition's preferred leader stands for election: the other replicas may not be open at first.
+/// How many times the preferred leader of a new partition campaigns. Retries are needed because the other replicas may not be open yet.
 const FIRST_TRIES: u32 = 20;
-/// The first elections of more new partitions are left to the failure detector, which paces them.
+/// If more than this many partitions are opened together, their first elections are left to the failure detector, which rate-limits them.
 const FIRST_AT_ONCE: usize = 64;
-/// The pause before a replica that has lost records is reported again.
+/// The delay before retrying a failed request to replace a replica that has lost records.
 const REPLACE_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The pause before the controller's log is mended again.
+/// The delay between attempts to repair the controller log.
 const MEND_AGAIN_AFTER: Duration = Duration::from_millis(500);
 const FIRST_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
@@ -61,18 +61,18 @@ struct Opened<M: Machine> {
 enum Unreadable {
     #[error(transparent)]
     Log(#[from] LogError),
-    #[error("restore the machine: {0}")]
+    #[error("restore the state machine: {0}")]
     Machine(String),
 }
 
-/// Returns whether a file to be synced could not even be opened. Then no sync has failed.
+/// Returns whether the error came from opening the file to sync, in which case no sync was attempted.
 fn could_not_begin(error: &io::Error) -> bool {
     let of_no_handle = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE].map(|errno| Some(errno.raw_os_error()));
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
         || of_no_handle.contains(&error.raw_os_error())
 }
 
-/// Recovers a log and restores the machine from its newest checkpoint. Blocks.
+/// Recovers a log and restores the state machine from the latest checkpoint. Blocks on disk I/O.
 fn open_log<M: Machine>(
     disk: Arc<dyn Disk>,
     journal: Arc<Journal>,
@@ -90,7 +90,7 @@ fn open_log<M: Machine>(
     Ok(Opened { log: Arc::new(log), machine: Arc::new(Mutex::new(machine)), recovered })
 }
 
-/// A planted bug: cuts off everything behind the last flushed mark.
+/// Truncates the log at the last flushed mark. This is a planted bug, used only by the simulation.
 fn cut_at_mark(disk: &dyn Disk, journal: &Journal, id: PartitionId) {
     let Some(place) = journal.group(id).mark.map(|mark| mark.place) else { return };
     let path = format!("{}/{}.log", crate::log::directory(id), place.segment);
@@ -99,17 +99,17 @@ fn cut_at_mark(disk: &dyn Disk, journal: &Journal, id: PartitionId) {
     }
 }
 
-/// Logs what recovery found: the operator must hear of every byte that was cut or is damaged.
+/// Logs the outcome of recovery, so that the operator learns about every truncated or corrupt byte.
 fn report(id: PartitionId, recovered: &Recovered) {
     if let Some(cut) = &recovered.cut {
-        tracing::warn!(partition = %id, ?cut, "cut an unsynced tail; the bytes are kept aside");
+        tracing::warn!(partition = %id, ?cut, "truncated an unsynced tail; the removed bytes are kept in a set-aside file");
     }
     for damage in &recovered.damage {
-        tracing::error!(partition = %id, %damage, "a range of the log is damaged");
+        tracing::error!(partition = %id, %damage, "a range of the log is corrupt");
     }
 }
 
-/// What [`controller`] needs to open the controller's group.
+/// The arguments of [`controller`], which opens the controller group.
 pub(crate) struct ControllerParts<'a> {
     pub(crate) replica_repair: &'a Arc<ReplicaRepair>,
     pub(crate) env: &'a Env,
@@ -123,8 +123,7 @@ pub(crate) struct ControllerParts<'a> {
     pub(crate) seed: u64,
 }
 
-/// Opens the controller's log and starts its group. A broker that is the only voter leads it on return, and has created
-/// the cluster.
+/// Opens the controller log and starts its Raft group. If this broker is the only voter, it is the leader and has bootstrapped the cluster by the time this returns.
 pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerHandle, BrokerError> {
     let ControllerParts { replica_repair, env, config, home, journal, flusher, node, clean, seed } = parts;
     let (disk, for_log) = (Arc::clone(&env.disk), Arc::clone(journal));
@@ -135,13 +134,15 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
     .await?
     .map_err(|error| BrokerError::Controller(error.to_string()))?;
     if opened.recovered.forgotten {
-        let reason = "its log ends before its durable checkpoint: something was lost; run `ottla repair`";
+        let reason = "its log ends before its durable checkpoint, so entries were lost; run `ottla repair`";
         return Err(BrokerError::Controller(reason.to_owned()));
     }
+
     replica_repair.watch(&opened.log);
     if !config.cluster.seeds.is_empty() && !opened.log.damage().is_empty() {
         mend_controller(replica_repair, env, config, home, &opened).await;
     }
+
     let wake = Wake::new(Arc::clone(node));
     if let Some(checkpoint) = &opened.recovered.checkpoint {
         wake.restored(checkpoint.id.index);
@@ -165,11 +166,13 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
         seed,
     })
     .await?;
+
     let has_others = group.voters() != [BTreeSet::from([me])];
     if has_others && config.cluster.seeds.is_empty() {
-        let reason = "the data directory is that of a broker among others: set cluster.seeds to where they are";
+        let reason = "the data directory belongs to a multi-broker cluster: set cluster.seeds to the other brokers' addresses";
         return Err(BrokerError::Controller(reason.to_owned()));
     }
+
     node.open(PartitionId::CONTROLLER, group.member(), group.voters(), group.order());
     if let Some(term) = wake.term() {
         node.began_term(PartitionId::CONTROLLER, term);
@@ -183,14 +186,14 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
     Ok(handle)
 }
 
-/// Creates the cluster, unless it exists. If it `is_closed`, ACLs count from its first entry on.
+/// Bootstraps the cluster metadata, unless it already exists. If `is_closed` is set, ACLs are enforced from the first entry.
 async fn found(handle: &ControllerHandle, home: &DataDir, is_closed: bool) -> Result<(), BrokerError> {
     let broker = BrokerId(home.identity.broker_id);
     let found = |controller: &Controller| {
         let identity = &home.identity;
         let directory = DirectoryId(identity.directory());
         let mut records = controller.decide_found(&identity.cluster_id, broker, directory).unwrap_or_default();
-        // A founder's directory has the format of the level that the cluster begins with.
+        // On the bootstrapping broker, the directory's format version equals the initial cluster version.
         let level = Level(identity.format_version);
         if !records.is_empty() && level > Level::FIRST {
             records.push(Record::LevelRaised { level });
@@ -198,11 +201,10 @@ async fn found(handle: &ControllerHandle, home: &DataDir, is_closed: bool) -> Re
         }
         Ok::<_, Infallible>((records, ()))
     };
-    handle.change(found).await.map_err(|error| BrokerError::Controller(format!("found the cluster: {error}")))
+    handle.change(found).await.map_err(|error| BrokerError::Controller(format!("bootstrap the cluster: {error}")))
 }
 
-/// Mends the controller's log before its group starts, with the help of brokers that the seeds and the last checkpoint
-/// name. Retries until the log is whole.
+/// Repairs the controller log before its Raft group starts, fetching entries from the seeds and from the brokers listed in the last checkpoint. Retries until the log is intact.
 async fn mend_controller(
     replica_repair: &ReplicaRepair,
     env: &Env,
@@ -223,6 +225,7 @@ async fn mend_controller(
     addresses.retain(|address| *address != mine);
     let link = |address: &String| Link::to_stranger(address, &home.identity.cluster_id, &env.network).ok();
     let links: Vec<_> = addresses.iter().filter_map(link).collect();
+
     let mut logged = LoggedReason::default();
     while !links.is_empty() {
         match replica_repair.mend_by(&opened.log, &links).await {
@@ -230,8 +233,8 @@ async fn mend_controller(
             Err(why) if logged.is_news(&why) => {
                 tracing::error!(
                     why,
-                    "the controller's log is damaged, and no other broker has lent what is missing; it is tried again. If none has it any more, start this \
-                     broker with an empty data directory: it is filled"
+                    "the controller log is corrupt, and no other broker has supplied the missing entries; will retry. \
+                     If no broker has them any more, start this broker with an empty data directory to rebuild it"
                 );
             }
             Err(_) => {}
@@ -240,7 +243,7 @@ async fn mend_controller(
     }
 }
 
-/// Returns what coordinators of consumer groups work with.
+/// Returns the limits and the topic lookup for the consumer group coordinators.
 pub(crate) fn group_setup(config: &Config, controller: &Arc<ControllerHandle>) -> GroupSetup {
     let groups = &config.groups;
     let limits = GroupLimits {
@@ -249,25 +252,25 @@ pub(crate) fn group_setup(config: &Config, controller: &Arc<ControllerHandle>) -
         consumer_session_ms: groups.consumer_session_timeout_ms.into(),
         consumer_heartbeat_ms: groups.consumer_heartbeat_interval_ms,
         initial_delay_ms: groups.initial_rebalance_delay_ms.into(),
-        members_max: usize::try_from(groups.members).expect("a u32 fits"),
+        members_max: usize::try_from(groups.members).expect("a u32 fits in usize"),
         offsets_kept_ms: i64::from(groups.offsets_retention_minutes) * 60_000,
     };
     GroupSetup { limits, topics: Arc::clone(controller) as _ }
 }
 
 enum NotOpened {
-    /// It stays offline for this reason.
+    /// The partition stays offline for the given reason.
     Offline(String),
-    /// Its log lacks records that the replica had acknowledged. It must not vote as if it had them.
+    /// The log is missing records that the replica acknowledged, so the replica must not vote.
     LostRecords,
-    /// Its log is damaged and no other replica has lent the missing entries yet: the log, and why.
+    /// The log is corrupt, and no other replica has supplied the missing entries yet. Holds the log and the reason.
     Damaged(Arc<Log>, String),
 }
 
 impl Partitions {
-    /// Opens a partition and adds it to the set, as open or offline. If the replica has lost acknowledged records that
-    /// others have, the controller replaces it instead.
-    /// `count` partitions are opened together.
+    /// Opens a partition and adds it to the replica set as online or offline. If the replica has lost acknowledged records that other replicas have, asks the controller to replace it instead.
+    ///
+    /// `count` is the number of partitions being opened together.
     pub(crate) async fn open_partition(&self, id: PartitionId, wanted: Wanted, count: usize) {
         let replica = match self.try_open(id, &wanted).await {
             Ok(replica) => replica,
@@ -277,15 +280,17 @@ impl Partitions {
             }
             Err(why) => return self.leave_offline(id, &wanted, why),
         };
+
         if self.replicas.held(id).is_some() {
-            tracing::info!(topic = wanted.name, partition = %id, "a partition that was offline is open again");
+            tracing::info!(topic = wanted.name, partition = %id, "an offline partition is back online");
         }
         self.replicas.insert(id, HostedPartition::Online(Arc::clone(&replica)));
-        // The replica may have been elected before it was in the set.
+        // Repeat the leadership callback, because the replica may have been elected before it was added to the set.
         self.node.tell_again(id);
         if !replica.log().cleaned_damage().is_empty() && replica.log().mends_damage() {
             self.replica_repair.add_due(id);
         }
+
         let is_new = replica.log().state().last.is_none_or(|last| last.index == RaftIndex(0));
         if is_new && count > FIRST_AT_ONCE {
             self.node.set_new(id, count);
@@ -294,11 +299,10 @@ impl Partitions {
         }
     }
 
-    /// Names a partition offline that could not be opened. It is tried again if its log can be mended, or if its
-    /// replica was open before and has ended. Others wait for the operator.
+    /// Marks a partition as offline after it failed to open. Opening is retried if the log can be repaired, or if the replica was open earlier and terminated. In all other cases, the operator must intervene.
     fn leave_offline(&self, id: PartitionId, wanted: &Wanted, why: NotOpened) {
         if let NotOpened::Damaged(log, why) = why {
-            let reason = format!("its log is damaged, and waits for another replica: {why}");
+            let reason = format!("its log is corrupt and is waiting for a repair from another replica: {why}");
             tracing::error!(topic = wanted.name, partition = %id, reason, "a partition is offline");
             self.replicas.insert(id, HostedPartition::Offline(reason.into()));
             let (has_met, is_state) = (
@@ -307,6 +311,7 @@ impl Partitions {
             );
             return self.open_when_mended(log, wanted.me, (has_met, is_state));
         }
+
         let (reason, is_tried_again) = match why {
             NotOpened::Offline(reason) => (reason, self.ended.has(id)),
             _ => {
@@ -317,7 +322,7 @@ impl Partitions {
         let repair = self.repair_command(id, &wanted.name);
         tracing::error!(
             topic = wanted.name, partition = %id, reason, repair,
-            "a partition is offline; if its files are damaged, stop the broker and repair them"
+            "a partition is offline; if its files are corrupt, stop the broker and repair them"
         );
         self.replicas.insert(id, HostedPartition::Offline(reason.into()));
         if is_tried_again {
@@ -325,13 +330,13 @@ impl Partitions {
         }
     }
 
-    /// Returns the command that gives up what cannot be read of a partition.
+    /// Returns the `ottla repair` command line that discards the unreadable ranges of a partition.
     fn repair_command(&self, id: PartitionId, topic: &str) -> String {
         let (data_dir, partition) = (self.data_dir.display(), id.partition.0);
         format!("ottla repair --data-dir {data_dir} --topic {topic} --partition {partition} --apply")
     }
 
-    /// Stands for election at once, as the preferred leader of a new group, without waiting for the failure detector.
+    /// Starts an election immediately, without waiting for the failure detector. Called on the preferred leader of a new partition.
     fn stand_first(&self, id: PartitionId, replica: &Arc<Replica>) {
         let (node, replica) = (Arc::clone(&self.node), Arc::downgrade(replica));
         self.tasks.spawn(async move {
@@ -344,7 +349,7 @@ impl Partitions {
         });
     }
 
-    /// Has the controller replace a replica that has lost acknowledged records, then removes its files.
+    /// Asks the controller to replace a replica that has lost acknowledged records, then deletes the replica's files.
     async fn give_up_replica(&self, id: PartitionId, wanted: &Wanted) {
         let forgotten = [(id, wanted.me)];
         let replace =
@@ -352,7 +357,7 @@ impl Partitions {
         if let Err(error) = self.controller.change(replace).await {
             tracing::error!(
                 topic = wanted.name, partition = %id, %error,
-                "a replica that has lost records could not be replaced; it is tried again"
+                "failed to replace a replica that has lost records; will retry"
             );
             let controller = Arc::clone(&self.controller);
             self.tasks.spawn(async move {
@@ -361,15 +366,16 @@ impl Partitions {
             });
             return;
         }
+
         tracing::warn!(
             topic = wanted.name, partition = %id, replica = %wanted.me,
-            "a replica has lost acknowledged records: it begins anew and is filled by the others"
+            "a replica has lost acknowledged records; rebuilding it from the other replicas"
         );
-        // Only after that: with an empty log, the old replica would vote as if it had acknowledged nothing.
+        // Delete the files only after the replacement is committed. With an empty log, the old incarnation would vote as if it had never acknowledged anything.
         self.remove_replica_files(id).await;
     }
 
-    /// Removes a partition from the disk and the journal. Returns whether its files are gone.
+    /// Removes a partition from the disk and the journal. Returns whether its files were deleted.
     pub(crate) async fn remove_replica_files(&self, id: PartitionId) -> bool {
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let removed = on_disk(&self.disk, Lane::Background, move || {
@@ -388,7 +394,7 @@ impl Partitions {
         false
     }
 
-    /// Starts to coordinate the consumer groups or the transactions that a partition stores.
+    /// Starts the group coordinator or transaction coordinator for a partition of an internal topic.
     pub(crate) fn coordinate(&self, replica: &Arc<Replica>) {
         match self.controller.topic_name(replica.id().topic).as_deref() {
             Some(OFFSETS_TOPIC) => {
@@ -401,8 +407,7 @@ impl Partitions {
         }
     }
 
-    /// Returns why a partition stays offline. A failed sync ends the whole broker: other partitions have their names in
-    /// the same directories, and those may not be durable then.
+    /// Converts an error from opening a log into the reason why the partition stays offline. A failed sync terminates the whole broker, because other partitions share the same parent directories, whose entries may no longer be durable.
     fn unreadable(&self, id: PartitionId, error: &Unreadable) -> NotOpened {
         if let Unreadable::Log(LogError::Sync(cause)) = error
             && !could_not_begin(cause)
@@ -412,7 +417,7 @@ impl Partitions {
         NotOpened::Offline(error.to_string())
     }
 
-    /// Ends all use of a partition's log that was open before, so that its files can be opened anew or removed.
+    /// Closes any previously opened log of the partition, so that its files can be reopened or deleted.
     pub(crate) async fn let_go(&self, id: PartitionId) {
         if let Some(log) = self.node.groups().log(id) {
             close_log(&log).await;
@@ -427,9 +432,10 @@ impl Partitions {
     async fn try_open(&self, id: PartitionId, wanted: &Wanted) -> Result<Arc<Replica>, NotOpened> {
         self.let_go(id).await;
         if self.flusher.is_dead() {
-            // The write-ahead log may still have records of the log before.
+            // Do not reopen the log: the WAL may still contain records from when it was last open.
             return Err(NotOpened::Offline("a sync has failed".to_owned()));
         }
+
         let clean = self.left_clean.lock().remove(&id);
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let config = log_config(&wanted.config);
@@ -448,24 +454,25 @@ impl Partitions {
         let opened = on_disk(&self.disk, Lane::Read, work).await;
         let opened = opened.map_err(|error| NotOpened::Offline(error.to_string()))?;
         let opened = opened.map_err(|error| self.unreadable(id, &error))?;
+
         if opened.recovered.forgotten && !self.node.flaws().has(Flaw::ForgottenVotes) {
             return Err(NotOpened::LostRecords);
         }
         if self.node.flaws().has(Flaw::AbortsLostInCheckpoint) {
             opened.machine.lock().forget_aborted();
         }
+
         self.replica_repair.watch(&opened.log);
         if opened.log.mends_damage() && !opened.log.damage().is_empty() {
-            // The damaged entries may say which replicas vote and what was decided, so the replica takes part in
-            // nothing before they are mended. What no replica could lend until now is not fetched here, where other
-            // partitions wait to be opened.
+            // The corrupt entries may contain membership changes or commands, so the replica must not join its Raft group until they are repaired. Ranges that were already known to be unrepairable are not fetched again here, because that would delay opening other partitions.
             let mended = match wanted.damage.is_empty() {
                 true => self.replica_repair.mend(&opened.log).await,
-                false => Err("none has lent what is missing".to_owned()),
+                false => Err("no replica has supplied the missing entries".to_owned()),
             };
             mended.map_err(|why| NotOpened::Damaged(Arc::clone(&opened.log), why))?;
         }
-        // A topic that is not noted in the data directory is synced.
+
+        // Page-cache durability applies only once the topic is listed in the `page-cache-topics` file. Until then, writes are synced.
         let page_cache = wanted.config.durability == Durability::PageCache && self.page_cache_topics.has(id.topic);
         let published = Publisher::new(id, Arc::clone(&self.wake_housekeeping), Arc::clone(&self.node));
         let group = GroupConfig {

@@ -1,9 +1,6 @@
-//! The topics whose acknowledged records may be unsynced on this broker.
+//! Tracks the topics whose acknowledged records may be unsynced on this broker.
 //!
-//! Their present configs do not say it. An operator may switch a topic to `fsync` after a power cut, while a broker is
-//! still away. That broker's replicas would then vote as if they had kept what they acknowledged
-//! (`forgotten-never-votes`). So a topic is noted in the data directory before its first record is acknowledged from
-//! the page cache. The note stays until that has ended and all records are synced.
+//! The current topic config is not enough to determine this. After a power failure, an operator may switch a topic to `fsync` while a broker is still offline. That broker's replicas would then vote as if they still had everything they acknowledged, violating `forgotten-never-votes`. A topic is therefore added to the `page-cache-topics` file before its first record is acknowledged from the page cache. It stays listed until it no longer uses page-cache durability and all of its records are synced.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +9,7 @@ use crate::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use crate::machine::controller::Scope;
 
 impl Partitions {
-    /// Removes those topics of a scope from the note that are synced again, once nothing depends on it. The others of
-    /// them are looked at each time.
+    /// Removes topics in `scope` from the `page-cache-topics` file if they are back on `fsync` durability and it is safe to do so. Topics that cannot be removed yet are rechecked on every call, regardless of the scope.
     pub(crate) async fn forget_page_cache(&self, scope: &Scope) {
         let noted: Vec<TopicId> = {
             let touched = scope.topics();
@@ -27,10 +23,11 @@ impl Partitions {
         if over.is_empty() {
             return;
         }
+
         let forgotten =
             self.page_cache_topics.change_on_disk(move |topics| topics.retain(|topic| !over.contains(topic))).await;
         if let Err(error) = forgotten {
-            tracing::warn!(%error, "could not note that topics are synced: after a power cut their replicas here are filled anew");
+            tracing::warn!(%error, "failed to remove topics from page-cache-topics; their local replicas will be rebuilt after a power failure");
         }
     }
 
@@ -41,8 +38,7 @@ impl Partitions {
         replicas.is_some_and(|replicas| replicas.iter().all(|replica| !replica.group().flusher().is_page_cache()))
     }
 
-    /// Returns whether all records of a topic are synced here, and every replica of it is there and filled. One that
-    /// comes back and has forgotten may leave this broker to decide whether the partition goes on.
+    /// Returns whether a topic can be removed from the `page-cache-topics` file: all of its local records are synced, and all of its replicas are online and caught up. An offline replica may return with data missing, and this broker may then need the entry to decide on unclean recovery.
     fn needs_no_note(&self, topic: TopicId) -> bool {
         let alive = self.node.alive();
         let is_there = |broker: BrokerId| broker == self.node.me() || alive.contains(&broker);

@@ -1,4 +1,4 @@
-//! The file that names the topics whose acknowledged records may be unsynced on this broker.
+//! Reads and writes the `page-cache-topics` file, which lists the topics whose acknowledged records may be unsynced on this broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,7 +14,7 @@ use crate::sync::Mutex;
 
 const FILE: &str = "page-cache-topics";
 
-/// The note in the data directory.
+/// The `page-cache-topics` file in the data directory, with an in-memory copy of its contents.
 pub(crate) struct PageCacheTopics {
     disk: Arc<dyn Disk>,
     pub(super) noted: Mutex<Noted>,
@@ -23,12 +23,12 @@ pub(crate) struct PageCacheTopics {
 #[derive(Default)]
 pub(super) struct Noted {
     pub(super) topics: BTreeSet<TopicId>,
-    /// Those that are synced again, and still noted.
+    /// The topics that are back on `fsync` durability but are still listed in the file.
     pub(super) leaving: BTreeSet<TopicId>,
 }
 
 impl PageCacheTopics {
-    /// Reads the note. Blocks.
+    /// Reads the `page-cache-topics` file. Blocks on disk I/O.
     pub(crate) fn read(disk: Arc<dyn Disk>) -> Result<Self, IdentityError> {
         let read = || -> io::Result<Vec<u8>> {
             let file = match disk.open(FILE, Open::ReadOnly) {
@@ -41,21 +41,22 @@ impl PageCacheTopics {
             Ok(bytes)
         };
         let bytes =
-            read().map_err(|source| IdentityError::Io { doing: "read which topics were not synced", source })?;
+            read().map_err(|source| IdentityError::Io { doing: "read the page-cache-topics file", source })?;
+
         let topics = std::str::from_utf8(&bytes).ok().and_then(|text| text.lines().map(TopicId::parse).collect());
         let topics = topics.unwrap_or_else(|| {
-            tracing::error!(file = FILE, "a file of the data directory is damaged: the topics' present configs count");
+            tracing::error!(file = FILE, "a file in the data directory is corrupt; falling back to the current topic configs");
             BTreeSet::new()
         });
         Ok(Self { disk, noted: Mutex::new(Noted { topics, leaving: BTreeSet::new() }) })
     }
 
-    /// Returns whether acknowledged records of a topic may be unsynced here.
+    /// Returns whether acknowledged records of a topic may be unsynced on this broker.
     pub(crate) fn has(&self, topic: TopicId) -> bool {
         self.noted.lock().topics.contains(&topic)
     }
 
-    /// Changes the note durably. Blocks. Only the reconciling task calls this, so no change is lost between the locks.
+    /// Durably updates the file. Blocks on disk I/O. Only the reconciler task calls this, so releasing the lock during the write cannot lose an update.
     fn change(&self, change: impl FnOnce(&mut BTreeSet<TopicId>)) -> io::Result<()> {
         let mut topics = self.noted.lock().topics.clone();
         change(&mut topics);
@@ -73,8 +74,7 @@ impl PageCacheTopics {
         on_disk(&self.disk, Lane::Read, move || note.change(change)).await.map_err(io::Error::other)?
     }
 
-    /// Notes the topics that are to be acknowledged from the page cache, before any record is. If that fails, they are
-    /// synced.
+    /// Adds the topics with page-cache durability to the file, before any of their records are acknowledged. If the write fails, switches those topics to `fsync` in `wanted`.
     pub(crate) async fn note(self: &Arc<Self>, wanted: &mut BTreeMap<PartitionId, Wanted>) {
         let is_new = |(id, wanted): &(&PartitionId, &Wanted)| {
             wanted.config.durability == Durability::PageCache && !self.has(id.topic)
@@ -83,11 +83,12 @@ impl PageCacheTopics {
         if new.is_empty() {
             return;
         }
+
         let added = new.clone();
         if let Err(error) = self.change_on_disk(move |topics| topics.extend(added)).await {
             tracing::error!(
                 %error, topics = new.len(),
-                "could not note in the data directory that topics have page-cache durability: they are synced until the broker is restarted"
+                "failed to add topics to page-cache-topics; they will use fsync durability until the broker restarts"
             );
             for (_, wanted) in wanted.iter_mut().filter(|(id, _)| new.contains(&id.topic)) {
                 Arc::make_mut(&mut wanted.config).durability = Durability::Fsync;

@@ -1,7 +1,6 @@
-//! Proposes to forget idle producers (`limits.producer_idle_seconds`).
+//! Expires the state of idle producers (`limits.producer_idle_seconds`).
 //!
-//! Only the leader looks for them, and only at its own clock. It proposes a command that names each producer with its
-//! last batch. So every replica forgets the same producers at the same entry, and none that has written since.
+//! Only the leader detects idle producers, using only its own clock. It proposes a command that lists each producer with its last batch. Every replica therefore expires the same producers at the same log entry, and a producer that has written in the meantime is kept.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +11,12 @@ use crate::machine::partition::EXPIRED_MAX;
 use crate::machine::producer_state::{Expired, ExpiryWatch};
 use crate::replica::ReplicaSet;
 
-/// Checks in the time after which a producer is idle: each is forgotten at most a tenth too late.
+/// The number of checks per idle timeout. With 10, a producer expires at most 10% late.
 const LOOKS: u32 = 10;
-/// The longest time between two checks: Kafka's `producer.id.expiration.check.interval.ms`.
+/// The maximum interval between checks. Matches Kafka's `producer.id.expiration.check.interval.ms`.
 const LOOK_PERIOD_MAX: Duration = Duration::from_secs(600);
 
-/// Since when each producer has been idle.
+/// Tracks how long each producer has been idle.
 #[derive(Debug)]
 pub(crate) struct IdleProducers {
     idle: Duration,
@@ -26,41 +25,43 @@ pub(crate) struct IdleProducers {
 }
 
 impl IdleProducers {
-    /// Starts to watch for producers that have written nothing for `idle`.
+    /// Creates a tracker that expires producers after `idle` without a write.
     pub(crate) fn new(idle: Duration) -> Self {
         Self { idle, next: Duration::ZERO, watches: BTreeMap::new() }
     }
 
-    /// Checks every partition that this broker leads, if it is time to. `now` is a time that never goes back.
+    /// Expires idle producers in every partition that this broker leads, if a check is due. `now` must be monotonic.
     pub(crate) async fn look(&mut self, replicas: &ReplicaSet, now: Duration) {
         if now < self.next {
             return;
         }
         self.next = now + (self.idle / LOOKS).min(LOOK_PERIOD_MAX);
+
         let mut before = std::mem::take(&mut self.watches);
         for replica in replicas.open() {
-            // Copied, so that the leader does not wait while they are compared.
+            // Work on a copy of the producer list, so that the comparison does not block the leader.
             let (Some(term), producers) = (replica.term(), replica.last_batches()) else { continue };
             let watch = before.remove(&replica.id());
             let expired = self.find(replica.id(), term, watch, producers, now);
             if expired.is_empty() {
                 continue;
             }
+
             let count = expired.len();
             let Ok(outcome) = tokio::time::timeout(STEP_PATIENCE, replica.expire_producers(expired)).await else {
-                tracing::warn!(partition = %replica.id(), "forgetting idle producers takes too long; it is tried again");
+                tracing::warn!(partition = %replica.id(), "timed out expiring idle producers; will retry");
                 continue;
             };
             match outcome {
-                Ok(()) => tracing::debug!(partition = %replica.id(), count, "forgot idle producers"),
+                Ok(()) => tracing::debug!(partition = %replica.id(), count, "expired idle producers"),
                 Err(error) => {
-                    tracing::warn!(partition = %replica.id(), %error, "idle producers could not be forgotten; it is tried again")
+                    tracing::warn!(partition = %replica.id(), %error, "failed to expire idle producers; will retry")
                 }
             }
         }
     }
 
-    /// Returns the producers that have been idle for long enough. In a new term each one gets its whole time again.
+    /// Returns the producers whose idle timeout has passed. A new term resets the timeout of every producer.
     fn find(
         &mut self,
         id: PartitionId,
@@ -95,11 +96,11 @@ mod tests {
             found.len()
         };
         assert_eq!((look(1, 0, 7), look(1, 1, 7)), (0, 1), "idle for an hour");
-        assert_eq!((look(2, 2, 7), look(2, 3, 7)), (0, 1), "seen by another leader");
-        assert_eq!((look(2, 4, 9), look(2, 5, 9)), (0, 1), "it has written");
-        assert_eq!(look(2, 6, 9), 1, "proposed again until it is gone");
+        assert_eq!((look(2, 2, 7), look(2, 3, 7)), (0, 1), "a new term resets the timeout");
+        assert_eq!((look(2, 4, 9), look(2, 5, 9)), (0, 1), "a write resets the timeout");
+        assert_eq!(look(2, 6, 9), 1, "expiry is proposed again until the producer is removed");
         let watch = idle.watches.remove(&id);
         assert!(idle.find(id, Term(2), watch, Vec::new(), hour * 7).is_empty());
-        assert!(idle.watches.is_empty(), "nothing is kept of a partition without producers");
+        assert!(idle.watches.is_empty(), "no state is kept for a partition without producers");
     }
 }

@@ -1,4 +1,4 @@
-//! Makes this broker hold the partitions that the controller gives it: opens, closes and configures them.
+//! Reconciles the local replicas with the controller's assignments by opening, closing and reconfiguring partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -24,31 +24,31 @@ use crate::machine::topic_config::Durability;
 use crate::raft::blocking::on_disk;
 use crate::replica::set::HostedPartition;
 
-/// Partitions opened or closed at the same time: recovery reads the disk, and elections share the journal's syncs.
+/// The maximum number of partitions opened or closed concurrently. Concurrency helps because recovery waits for disk reads, and elections can share journal syncs.
 const OPENING_MAX: usize = 64;
 
-/// The first pause before files are removed again that could not be, and the longest.
+/// The initial backoff before a failed file deletion is retried.
 const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 const REMOVE_AGAIN_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// How far this broker has followed the controller's state.
+/// The reconciler's progress in applying the cluster metadata to this broker.
 pub(crate) struct Reconciled {
-    /// The version that was compared last; `None` before the first time.
+    /// The last metadata version reconciled, or `None` before the first run.
     seen: Option<RaftIndex>,
-    /// Deleted topics whose files are still there.
+    /// The deleted topics whose files have not been removed yet.
     left: BTreeSet<TopicId>,
     /// Whether topics were added to `left` since the last removal began.
     has_more_left: bool,
-    /// The pause before the removal of files is retried, if some could not be removed.
+    /// The backoff before file deletion is retried, or `None` if no deletion has failed.
     again: Option<RetryPause>,
-    /// The replicas of partitions that have only one.
+    /// The replica id of each partition that has exactly one replica.
     only_replicas: BTreeMap<PartitionId, ReplicaId>,
-    /// Told why this broker must end: the cluster removed it, or knows its id by another data directory.
+    /// Publishes the reason why this broker must shut down: it was removed from the cluster, or its id is registered with a different data directory.
     expelled: watch::Sender<Option<String>>,
 }
 
 impl Reconciled {
-    /// Begins with a state that was not compared yet. `expelled` is told why this broker must end, if it must.
+    /// Creates the initial reconciler state. If the cluster removes or replaces this broker, the reason is sent to `expelled`.
     pub(crate) fn new(expelled: watch::Sender<Option<String>>) -> Self {
         Self {
             seen: None,
@@ -67,7 +67,7 @@ impl Reconciled {
         }
     }
 
-    /// Waits until the removal of files has to be retried; for ever if nothing is left.
+    /// Waits until the next file deletion retry is due. Never completes if no retry is pending.
     async fn is_due(&self) {
         match self.again {
             Some(pause) => tokio::time::sleep_until(pause.until).await,
@@ -75,7 +75,7 @@ impl Reconciled {
         }
     }
 
-    /// Notes the outcome of a retry, which covered everything that was left.
+    /// Records the outcome of an attempt to delete all leftover files, and resets or increases the backoff.
     fn tried(&mut self, all: bool) {
         if all {
             self.again = None;
@@ -90,11 +90,12 @@ impl Reconciled {
     }
 }
 
-/// Reconciles whenever the controller has applied something, until `stop` turns true.
+/// Reconciles after every change to the cluster metadata, until `stop` becomes true.
 pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: Reconciled, mut stop: watch::Receiver<bool>) {
-    // Removes what a crash kept the last run from removing.
+    // Finish any deletions that a crash interrupted in the previous run.
     reconciled.tried(partitions.remove_deleted().await);
-    // Removing a large topic takes long, and must not delay the creation of others. Topic ids are never reused.
+
+    // Delete topic files concurrently with reconciliation, so that deleting a large topic does not delay creating others. This is safe because topic ids are never reused.
     let (mut removal, partitions) = (FuturesUnordered::new(), &*partitions);
     loop {
         if removal.is_empty() && std::mem::take(&mut reconciled.has_more_left) {
@@ -114,7 +115,7 @@ pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: Reconciled,
     }
 }
 
-/// Reconciles once: the partitions that were decided about since the last time, or all.
+/// Reconciles the partitions whose metadata has changed since the last call. The first call reconciles all partitions.
 pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconciled) {
     let again = partitions.controller.take_again();
     let (version, touched) = partitions
@@ -122,10 +123,11 @@ pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconcil
         .read(|controller| (controller.version(), controller.partitions_changed_since(reconciled.seen)));
     let mut scope = touched.and(again);
     if let Some(why) = partitions.expulsion() {
-        tracing::error!(why, "this broker serves nothing any more");
+        tracing::error!(why, "this broker no longer serves any partitions");
         reconciled.expelled.send_replace(Some(why));
         scope = Scope::all();
     }
+
     partitions.forget_deleted(&scope);
     partitions.forget_replaced(&scope, &mut reconciled.only_replicas);
     let mut wanted = partitions.wanted(&scope);
@@ -135,11 +137,13 @@ pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconcil
     let has_dropped = !gone.is_empty();
     let dropped = futures::stream::iter(gone).map(|id| partitions.drop_partition(id)).buffer_unordered(OPENING_MAX);
     reconciled.removed(dropped.fold(true, |all, removed| std::future::ready(all && removed)).await);
+
     partitions.page_cache_topics.note(&mut wanted).await;
     partitions.hold(wanted).await;
     partitions.forget_page_cache(&scope).await;
     partitions.count_partitions();
     partitions.controller.served();
+
     if !scope.is_all() {
         reconciled.left.extend(scope.topics());
         reconciled.has_more_left = !reconciled.left.is_empty();
@@ -150,7 +154,7 @@ pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconcil
 }
 
 impl Partitions {
-    /// Opens partitions that are not open, and gives the others their new configs.
+    /// Opens the assigned partitions that are not open yet, and updates the configs of the open ones.
     async fn hold(&self, wanted: BTreeMap<PartitionId, Wanted>) {
         let mut new = Vec::new();
         for (id, mut wanted) in wanted {
@@ -159,7 +163,7 @@ impl Partitions {
                     self.node.set_order(id, &wanted.order);
                     replica.configure(wanted.config);
                 }
-                // A new incarnation has replaced this one, and begins with the same files.
+                // The replica has a new incarnation, so reopen it with the same files.
                 Some(HostedPartition::Online(_)) => {
                     self.close_partition(id).await;
                     new.push((id, wanted));
@@ -173,13 +177,14 @@ impl Partitions {
                 None => new.push((id, wanted)),
             }
         }
+
         let count = new.len();
         let opening = futures::stream::iter(new)
             .for_each_concurrent(OPENING_MAX, |(id, wanted)| self.open_partition(id, wanted, count));
         opening.await;
     }
 
-    /// Returns the partitions of a scope that this broker should hold.
+    /// Returns the partitions in `scope` that are assigned to this broker.
     pub(crate) fn wanted(&self, scope: &Scope) -> BTreeMap<PartitionId, Wanted> {
         if self.expulsion().is_some() {
             return BTreeMap::new();
@@ -189,13 +194,13 @@ impl Partitions {
             for (topic, first, partitions) in controller.partitions_in(scope) {
                 let mut config = self.controller.topic_config(controller, &topic.configs);
                 if is_internal(&topic.name) {
-                    // No config may change this: what a coordinator has acknowledged must stay.
+                    // Internal topics always use `fsync`, regardless of their config, because coordinators must not lose acknowledged writes.
                     config.durability = Durability::Fsync;
                 }
                 let config = Arc::new(config);
                 for (partition, replicas) in (first.0..).zip(partitions) {
                     let id = PartitionId { topic: topic.id, partition: PartitionIndex(partition) };
-                    // A replica that is to go is kept until its group does without it.
+                    // A replica that is being removed stays assigned until it has left its Raft group.
                     let removing =
                         controller.pending_move(id).map(|moving| moving.removing.as_slice()).unwrap_or_default();
                     let mut all = replicas.iter().chain(removing);
@@ -203,7 +208,7 @@ impl Partitions {
                         let (name, config) = (topic.name.clone(), Arc::clone(&config));
                         let founders = controller.initial_replicas(id).unwrap_or_default().to_vec();
                         let order = replicas.iter().map(|replica| replica.broker).collect();
-                        // The brokers that the group counts on can fill this replica.
+                        // Only brokers that already have the partition's data can be used to rebuild this replica.
                         let is_shared = controller.holders(id).iter().any(|holder| *holder != self.node.me());
                         let damage = Vec::new();
                         wanted.insert(id, Wanted { name, me: *me, founders, order, is_shared, config, damage });
@@ -214,18 +219,17 @@ impl Partitions {
         })
     }
 
-    /// Forgets which brokers led partitions that were deleted.
+    /// Clears the cached leaders of deleted partitions.
     pub(crate) fn forget_deleted(&self, scope: &Scope) {
         let mut deleted = self.node.ever_led(scope);
-        // These two locks are never held together, since other threads take them in either order.
+        // Never hold the node lock and the controller lock together, because other threads acquire them in either order.
         self.controller.read(|controller| {
             deleted.retain(|id| *id != PartitionId::CONTROLLER && controller.replicas(*id).is_none());
         });
         self.node.forget(&deleted);
     }
 
-    /// Forgets which brokers led partitions whose only replica was replaced: their groups begin with the first term.
-    /// `known` has the replicas of partitions that had only one before.
+    /// Clears the cached leaders of partitions whose only replica was replaced, because their Raft groups restart from the first term. `known` holds the previous replica of each single-replica partition, and is updated.
     fn forget_replaced(&self, scope: &Scope, known: &mut BTreeMap<PartitionId, ReplicaId>) {
         let present: BTreeMap<PartitionId, ReplicaId> = self.controller.read(|controller| {
             let all = controller.partitions_in(scope).flat_map(|(topic, first, partitions)| {
@@ -241,28 +245,28 @@ impl Partitions {
         self.node.forget(&replaced);
     }
 
-    /// Returns why this broker does not belong to the cluster any more, if it does not.
+    /// Returns the reason if this broker has been removed from the cluster or replaced.
     fn expulsion(&self) -> Option<String> {
         let known = self.controller.read(|controller| controller.broker(self.node.me()).map(|broker| broker.directory));
         match known {
             Some(known) if known == self.directory => None,
-            Some(_) => Some("another data directory has taken this broker's place in the cluster".to_owned()),
+            Some(_) => Some("this broker was replaced by one with the same id and a different data directory".to_owned()),
             None => Some("this broker was removed from the cluster".to_owned()),
         }
     }
 
-    /// Closes a partition that this broker should not hold any more: its topic was deleted, or other brokers have it.
-    /// Returns whether all is removed that is to be removed now.
+    /// Closes a partition that is no longer assigned to this broker, because its topic was deleted or it was reassigned. Returns `false` if deleting its files failed.
     async fn drop_partition(&self, id: PartitionId) -> bool {
         self.close_partition(id).await;
         if self.expulsion().is_some() {
             return true;
         }
-        // The files are removed next, here or with those of the topic.
+
+        // Release the log, because its files are about to be deleted, either here or with the rest of the topic.
         self.let_go(id).await;
         if self.controller.has_partition(id) {
-            tracing::info!(partition = %id, "this broker's replica has gone to others: its files are removed");
-            // Those of a deleted topic are removed later, all together.
+            tracing::info!(partition = %id, "the replica was reassigned to another broker; deleting its files");
+            // Only reassigned replicas are deleted here. The files of a deleted topic are removed later, all at once.
             self.remove_replica_files(id).await
         } else {
             self.journal.remove_group(id, Box::new(drop));
@@ -278,30 +282,31 @@ impl Partitions {
         }
     }
 
-    /// Removes the files of those topics that were deleted. Leaves only the topics in the set that still have files
-    /// here. Returns whether no removal has failed.
+    /// Deletes the files of the deleted topics in `topics`. On return, `topics` contains only the deleted topics that still have local files. Returns whether every deletion succeeded.
     async fn remove_topics(&self, topics: &mut BTreeSet<TopicId>) -> bool {
         // The controller's log is never removed.
         let is_deleted = |controller: &Controller, topic: TopicId| {
             topic != TopicId::CONTROLLER && controller.topic_by_id(topic).is_none()
         };
         self.controller.read(|controller| topics.retain(|topic| is_deleted(controller, *topic)));
-        // A topic that was deleted since the last comparison has its turn when its replicas are closed.
+        // Skip topics that were deleted since the last reconciliation. Their files are removed once their replicas are closed.
         let is_closed = |topic: &TopicId| self.replicas.ids_in(&Scope::topic(*topic)).is_empty();
         let over: Vec<TopicId> = topics.iter().copied().filter(is_closed).collect();
         if over.is_empty() || self.expulsion().is_some() {
             return true;
         }
+
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let removed = on_disk(&self.disk, Lane::Background, move || {
             let remove = |topic: TopicId| (topic, remove_topic(disk.as_ref(), &journal, topic));
             over.into_iter().map(remove).collect::<Vec<_>>()
         });
+
         let mut all = true;
         for (topic, removed) in removed.await.unwrap_or_default() {
             match removed {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    tracing::error!(%topic, %error, "could not remove the files of a deleted topic; it is tried again");
+                    tracing::error!(%topic, %error, "could not remove the files of a deleted topic; will retry");
                     all = false;
                 }
                 Ok(()) | Err(_) => drop(topics.remove(&topic)),
@@ -310,19 +315,21 @@ impl Partitions {
         all
     }
 
-    /// Removes the files of deleted topics, and of replicas that moved to other brokers while this one was away.
-    /// Nothing else can be in their place: a topic's id is never used twice, and what a broker should hold is committed
-    /// before its first file is made. Returns whether nothing is left.
+    /// Deletes the files of deleted topics, and of replicas that were reassigned while this broker was offline. Returns whether all of them were deleted.
+    ///
+    /// These files cannot belong to a live partition: topic ids are never reused, and an assignment is committed before the replica's first file is created.
     async fn remove_deleted(&self) -> bool {
         if self.expulsion().is_some() {
             return true;
         }
+
         let mut known: BTreeSet<TopicId> =
             self.controller.read(|controller| controller.topics().map(|topic| topic.id).collect());
         let mut held: BTreeSet<PartitionId> = self.wanted(&Scope::all()).into_keys().collect();
-        // A topic that was deleted since has its turn when its replicas are closed.
+        // Keep the files of replicas that are still open, even if their topic was just deleted. They are removed once the replicas are closed.
         held.extend(self.replicas.all().into_iter().map(|(id, _)| id));
         known.extend(held.iter().map(|id| id.topic));
+
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let removed = on_disk(&self.disk, Lane::Background, move || {
             let (mut count, mut outcome) = (0, Ok(()));
@@ -337,7 +344,7 @@ impl Partitions {
                     groups.for_each(|id| journal.remove_group(id, Box::new(drop)));
                     disk.remove_dir_all(&format!("{TOPICS}/{}", entry.name)).map(|()| count += 1)
                 };
-                // One failure does not keep the other files from being removed.
+                // Continue after a failure, so that the remaining files are still deleted.
                 outcome = outcome.and(removed);
             }
             if count > 0 {
@@ -345,9 +352,10 @@ impl Partitions {
             }
             outcome
         });
+
         match removed.await {
             Ok(Err(error)) => {
-                tracing::error!(%error, "could not remove all files of deleted topics, and of replicas that went to others; it is tried again");
+                tracing::error!(%error, "could not remove all files of deleted topics and reassigned replicas; will retry");
                 false
             }
             Ok(Ok(())) | Err(_) => true,
@@ -355,7 +363,7 @@ impl Partitions {
     }
 }
 
-/// Removes the files of a topic, and its partitions from the journal: some may never have been open in this run.
+/// Deletes a topic's files. Also removes its partitions from the journal, because some of them may never have been opened in this run.
 fn remove_topic(disk: &dyn Disk, journal: &Arc<Journal>, topic: TopicId) -> std::io::Result<()> {
     let directory = format!("{TOPICS}/{topic}");
     for partition in disk.list(&directory)?.iter().filter_map(|entry| entry.name.parse().ok()) {
@@ -364,7 +372,7 @@ fn remove_topic(disk: &dyn Disk, journal: &Arc<Journal>, topic: TopicId) -> std:
     disk.remove_dir_all(&directory)
 }
 
-/// Removes the files of a topic's partitions that this broker does not hold.
+/// Deletes the files of a topic's partitions that are not assigned to this broker.
 fn remove_strays(
     disk: &dyn Disk,
     journal: &Arc<Journal>,
@@ -376,7 +384,7 @@ fn remove_strays(
         let Ok(partition) = entry.name.parse::<i32>() else { continue };
         let id = PartitionId { topic, partition: PartitionIndex(partition) };
         if partition >= 0 && !held.contains(&id) {
-            tracing::info!(partition = %id, "removing the files of a replica that went to others");
+            tracing::info!(partition = %id, "removing the files of a reassigned replica");
             journal.remove_group(id, Box::new(drop));
             outcome = outcome.and(disk.remove_dir_all(&crate::log::directory(id)));
         }

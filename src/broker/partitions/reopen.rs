@@ -1,7 +1,6 @@
-//! Opens replicas again whose Raft core has ended while the broker goes on.
+//! Reopens replicas whose Raft core has terminated while the broker keeps running.
 //!
-//! Until then their partitions are named offline. The cause may be over after a while: the disk was full, or no other
-//! replica could lend what is damaged. If a core ends again and again, the pauses grow.
+//! Such a partition is marked offline until it is reopened. The cause may be temporary, such as a full disk, or a corrupt range that no other replica could supply yet. If a core terminates repeatedly, the backoff grows.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,23 +20,23 @@ use crate::raft::blocking::on_disk;
 use crate::replica::Replica;
 
 impl Partitions {
-    /// Names partitions offline whose Raft core here has ended, so that operators and other brokers know. If it is the
-    /// controller's, the broker ends.
+    /// Marks partitions as offline if their local Raft core has terminated, so that operators and other brokers can see the failure. If the controller's core has terminated, the broker exits.
     pub(crate) async fn name_ended(&self, stop: &watch::Receiver<bool>) {
         let has_ended = |replica: &Arc<Replica>| !replica.group().is_alive();
         let awake = self.replicas.open_where(|replica| !replica.group().is_resting());
         let ended: Vec<Arc<Replica>> = awake.into_iter().filter(has_ended).collect();
         let is_controller_whole = self.controller.is_alive();
-        // A stop ends all cores.
+        // During shutdown, all cores are expected to terminate.
         if *stop.borrow() {
             return;
         }
         if !is_controller_whole {
             crate::sync::broken("the controller's replica");
         }
-        let reason: Arc<str> = "its replica has ended (see the error above); it is opened again after a while".into();
+
+        let reason: Arc<str> = "its replica has terminated (see the error above) and will be reopened after a backoff".into();
         for replica in &ended {
-            // This does nothing if the partition was deleted or has another replica by now.
+            // This is a no-op if the partition has since been deleted or its replica replaced.
             if self.replicas.take_offline(replica, &reason) {
                 tracing::error!(partition = %replica.id(), %reason, "a partition is offline");
                 self.stop_coordinator(replica.id());
@@ -50,7 +49,7 @@ impl Partitions {
         }
     }
 
-    /// Opens a partition again after its pause.
+    /// Schedules a partition to be reopened after its backoff.
     pub(crate) fn open_again(&self, id: PartitionId, damage: Vec<Damage>) {
         let after = self.ended.pause(id, Instant::now());
         let (ended, controller) = (Arc::clone(&self.ended), Arc::clone(&self.controller));
@@ -64,10 +63,10 @@ impl Partitions {
 }
 
 impl Partitions {
-    /// Retries to mend a log that was too damaged to be opened, then has its partition opened. A replica that was open
-    /// before (`has_met`) is opened even if no other one has what is missing. If only the newest state of the log
-    /// counts (`is_state`), the others may have purged the missing entries. The replica is then given up once another
-    /// one leads, and a new one is filled from that state.
+    /// Spawns a task that keeps trying to repair a log that was too corrupt to open, and then reopens the partition.
+    ///
+    /// - `has_met`: the replica was open before. It is reopened even if no other replica has the missing entries.
+    /// - `is_state`: only the latest state of the log matters, so the other replicas may have purged the missing entries. Once another replica is the leader, this replica is discarded and rebuilt from that state.
     pub(crate) fn open_when_mended(&self, log: Arc<Log>, me: ReplicaId, (has_met, is_state): (bool, bool)) {
         let (replica_repair, controller, node) =
             (Arc::clone(&self.replica_repair), Arc::clone(&self.controller), Arc::clone(&self.node));
@@ -79,6 +78,7 @@ impl Partitions {
                 if !again.is_due(replica_repair.heard(id)) {
                     continue;
                 }
+
                 let are_all_heard = replica_repair.peers(id).len() == again.heard.len();
                 let mended = replica_repair.mend(&log).await;
                 if log.is_closed() {
@@ -100,7 +100,7 @@ impl Partitions {
     }
 }
 
-/// Has the controller replace a replica that cannot be mended, then removes its files. Returns whether both worked.
+/// Asks the controller to replace a replica that cannot be repaired, then deletes its files. Returns whether both steps succeeded.
 async fn give_up(controller: &ControllerHandle, journal: &Arc<Journal>, log: &Arc<Log>, me: ReplicaId) -> bool {
     let id = log.id();
     let damaged = [(id, me)];
@@ -108,8 +108,9 @@ async fn give_up(controller: &ControllerHandle, journal: &Arc<Journal>, log: &Ar
     if controller.change(replace).await.is_err() {
         return false;
     }
-    tracing::warn!(partition = %id, replica = %me, "a replica that cannot be mended begins anew, and is filled by the others");
-    // Only after that: with an empty log, the old replica would vote as if it had acknowledged nothing.
+    tracing::warn!(partition = %id, replica = %me, "a replica cannot be repaired; rebuilding it from the other replicas");
+
+    // Delete the files only after the replacement is committed. With an empty log, the old incarnation would vote as if it had never acknowledged anything.
     let (disk, threads, journal) = (log.disk(), log.disk(), Arc::clone(journal));
     let removed = on_disk(&threads, Lane::Background, move || {
         journal.remove_group(id, Box::new(drop));

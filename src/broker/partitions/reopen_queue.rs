@@ -1,4 +1,4 @@
-//! The replicas that have ended, and when each is opened again.
+//! Tracks terminated replicas and the backoff before each is reopened.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,21 +11,21 @@ use crate::ids::PartitionId;
 use crate::log::Damage;
 use crate::sync::Mutex;
 
-/// The first pause before a partition is opened again, and the longest.
+/// The initial backoff before a partition is reopened.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(300);
 
-/// The offline partitions that are opened again by themselves. All others wait for the operator.
+/// The offline partitions that are reopened automatically. Other offline partitions need operator action.
 #[derive(Default)]
 pub(crate) struct ReopenQueue {
-    /// Partitions whose replicas have ended, each with its last pause.
+    /// The most recent backoff of each partition whose replica has terminated.
     pauses: Mutex<BTreeMap<PartitionId, RetryPause>>,
-    /// Partitions that are to be opened now, with the known damage of their logs.
+    /// The partitions that are ready to be reopened, with the known corrupt ranges of their logs.
     due: Mutex<BTreeMap<PartitionId, Vec<Damage>>>,
 }
 
 impl ReopenQueue {
-    /// Returns how long a partition waits now: twice the last pause, unless it has been open for long since.
+    /// Returns the next backoff for a partition. The backoff doubles each time, and resets once the partition has stayed open for the maximum backoff.
     pub(super) fn pause(&self, id: PartitionId, now: Instant) -> Duration {
         let mut pauses = self.pauses.lock();
         let last = pauses.get(&id).filter(|last| now < last.until + AGAIN_AFTER_MAX);
@@ -34,24 +34,24 @@ impl ReopenQueue {
         pause.length
     }
 
-    /// Returns whether a partition's replica has ended before.
+    /// Returns whether a partition's replica has terminated before.
     pub(crate) fn has(&self, id: PartitionId) -> bool {
         self.pauses.lock().contains_key(&id)
     }
 
-    /// Forgets a partition that was deleted or has another replica now.
+    /// Removes a partition from the queue after it was deleted or its replica was replaced.
     pub(crate) fn forget(&self, id: PartitionId) {
         self.pauses.lock().remove(&id);
         self.due.lock().remove(&id);
     }
 
-    /// Has a partition opened now.
+    /// Asks the reconciler to reopen a partition now.
     pub(crate) fn open(&self, controller: &ControllerHandle, id: PartitionId, damage: Vec<Damage>) {
         self.due.lock().insert(id, damage);
         controller.look_again(id);
     }
 
-    /// Returns the known damage of a partition's log, if the partition is to be opened now.
+    /// Dequeues a partition if it is ready to be reopened, and returns the known corrupt ranges of its log.
     pub(crate) fn take(&self, id: PartitionId) -> Option<Vec<Damage>> {
         self.due.lock().remove(&id)
     }
@@ -74,6 +74,6 @@ mod tests {
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
         now += AGAIN_AFTER_MAX;
-        assert_eq!(ended.pause(id, now), AGAIN_AFTER, "it was open for long");
+        assert_eq!(ended.pause(id, now), AGAIN_AFTER, "the backoff resets after a long time online");
     }
 }

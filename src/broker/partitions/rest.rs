@@ -1,4 +1,4 @@
-//! Lets the Raft cores of idle partitions rest (decision 19).
+//! Hibernates the Raft cores of idle partitions (decision 19).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use crate::broker::tasks::stopped;
 use crate::ids::{LogId, PartitionId};
 use crate::replica::Replica;
 
-/// Looks in the time after which a partition rests: it does so at most two of them late.
+/// The number of checks per idle timeout. A partition hibernates at most two check intervals late.
 const LOOKS: u32 = 24;
 const LOOK_PERIOD_MIN: Duration = Duration::from_millis(10);
-/// Cores that are shut down at a time: clients' requests go on in between.
+/// The maximum number of Raft cores shut down concurrently. It is small so that client requests can run in between.
 const AT_ONCE: usize = 4;
 
-/// Lets partitions rest that were idle for `after`, until `stop` turns true.
+/// Hibernates partitions that have been idle for the duration `after`, until `stop` becomes true.
 pub(crate) async fn run(partitions: Arc<Partitions>, after: Duration, mut stop: watch::Receiver<bool>) {
-    // Of those that are awake: where the log ends, and since when nothing has happened.
+    // For each awake partition: the id of its last log entry, and the time since which it has been idle.
     let mut awake: BTreeMap<PartitionId, (Option<LogId>, Instant)> = BTreeMap::new();
     loop {
         tokio::select! {
@@ -29,6 +29,7 @@ pub(crate) async fn run(partitions: Arc<Partitions>, after: Duration, mut stop: 
             () = stopped(&mut stop) => return,
             () = tokio::time::sleep((after / LOOKS).max(LOOK_PERIOD_MIN)) => {}
         }
+
         let (now, before) = (Instant::now(), std::mem::take(&mut awake));
         let mut idle = partitions.replicas.open_where(|replica| !replica.group().is_resting());
         let resting = partitions.replicas.counts().0.saturating_sub(idle.len());
@@ -39,13 +40,14 @@ pub(crate) async fn run(partitions: Arc<Partitions>, after: Duration, mut stop: 
             awake.insert(replica.id(), (last, since));
             now - since >= after
         });
+
         let rested = futures::stream::iter(idle).map(rest).buffer_unordered(AT_ONCE);
         let resting = resting + rested.filter(|rests| std::future::ready(*rests)).count().await;
-        partitions.metrics.partitions_resting.set(i64::try_from(resting).expect("a count fits"));
+        partitions.metrics.partitions_resting.set(i64::try_from(resting).expect("a count fits in i64"));
     }
 }
 
 async fn rest(replica: Arc<Replica>) -> bool {
-    // A leader that does not serve may be handing over, which a new core would not know.
+    // Skip a leader that is not serving. It may be transferring leadership, and a restarted core would lose that state.
     replica.group().term() == replica.term() && replica.group().rest().await
 }

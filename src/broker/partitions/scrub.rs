@@ -1,4 +1,4 @@
-//! Reads all logs of this broker now and then, slowly, to find damage while another replica can still mend it.
+//! The scrub: periodically reads all local logs at a low rate, to detect corruption while it can still be repaired from another replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use crate::metrics::Metrics;
 use crate::raft::blocking::on_disk;
 use crate::replica::ReplicaSet;
 
-/// The pause after a start, when the broker has more urgent work.
+/// The delay before the first scrub, because the broker has more urgent work right after startup.
 const BEGIN_AFTER: Duration = Duration::from_secs(5);
-/// The shortest time between two rounds, so that small logs are not read all the time.
+/// The minimum duration of a scrub round, so that small logs are not read continuously.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// The same for each log, so that thousands of small ones do not keep an idle broker busy.
+/// The minimum duration of a scrub round per log, so that thousands of small logs do not keep an idle broker busy.
 const AGAIN_AFTER_EACH: Duration = Duration::from_millis(250);
 const STEP_BYTES: u64 = 256 << 10;
-/// A step counts as so many bytes at least: it opens a file and waits for the device, however little it reads.
+/// The minimum number of bytes charged to the rate limit per step. Even a tiny read opens a file and waits for the device.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 
-/// What reads the logs, and how fast.
+/// The background task that verifies all logs.
 pub(crate) struct Scrub {
-    /// `limits.scrub_bytes_per_second`; 0: nothing is read.
+    /// The read rate, from `limits.scrub_bytes_per_second`. 0 disables the scrub.
     pub(crate) rate: u64,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) controller: Arc<ControllerHandle>,
@@ -37,7 +37,7 @@ pub(crate) struct Scrub {
 }
 
 impl Scrub {
-    /// Reads all logs again and again, until `stop` turns true.
+    /// Scrubs all logs repeatedly until `stop` becomes true.
     pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             biased;
@@ -65,8 +65,7 @@ impl Scrub {
         }
     }
 
-    /// Reads a log, to its very end if it has not grown since the last round, when it ended at `ended`. Returns where
-    /// it ended when this round began.
+    /// Scrubs one log and returns the id of its last entry at the start of this round. `ended` is the value returned by the previous round. The very end of the log is read only if the log has not grown since then.
     async fn scrub_log(&self, id: PartitionId, ended: Option<LogId>) -> Option<LogId> {
         let log = || -> Option<Arc<Log>> {
             match id {
@@ -76,24 +75,25 @@ impl Scrub {
         };
         let end = log()?.state().last;
         let mut place = None;
-        // Looked up for each step, since the partition may be closed meanwhile.
+        // Look up the log again for each step, because the partition may be closed at any time.
         while let Some(log) = log() {
             let rests = ended.is_some() && log.state().last == ended;
             let bytes_max = STEP_BYTES.min(self.rate);
             let work = move || log.scrub(place, bytes_max, rests);
             let done = match on_disk(&self.disk, Lane::Background, work).await {
                 Ok(Ok(done)) => done,
-                // Its partition was closed.
+                // The partition was closed.
                 Ok(Err(LogError::Closed)) | Err(_) => break,
                 Ok(Err(error)) => {
-                    tracing::warn!(partition = %id, %error, "the scrub could not read a log; it goes on with the next");
+                    tracing::warn!(partition = %id, %error, "the scrub could not read a log; skipping it");
                     break;
                 }
             };
+
             self.metrics.scrubbed_bytes.inc_by(done.bytes);
             if done.rewritten > 0 {
                 self.metrics.rewritten_entries.inc_by(done.rewritten);
-                tracing::warn!(partition = %id, entries = done.rewritten, "entries were damaged on the device and whole in memory: they are written again");
+                tracing::warn!(partition = %id, entries = done.rewritten, "rewrote entries that were corrupt on disk but intact in memory");
             }
             if done.bytes > 0 {
                 let counted = done.bytes.max(STEP_BYTES_MIN.min(bytes_max));
@@ -109,6 +109,6 @@ impl Scrub {
 }
 
 fn as_f64(bytes: u64) -> f64 {
-    // A step is small, and the rate need not be exact.
+    // Saturating at `u32::MAX` is fine: steps are small, and the rate does not need to be exact.
     f64::from(u32::try_from(bytes).unwrap_or(u32::MAX))
 }

@@ -1,4 +1,4 @@
-//! What the jobs around partitions share.
+//! The state shared by the tasks that manage partitions.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -22,16 +22,16 @@ use crate::raft::{Flusher, Node};
 use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
-/// What it takes to open, close and look after this broker's partitions.
+/// The shared state needed to open, close and maintain this broker's partitions.
 pub(in crate::broker) struct Partitions {
-    /// The data directory's id. A broker that the controller knows by another one holds nothing.
+    /// The data directory id. If the controller has a different id registered for this broker, the broker hosts no partitions.
     pub(in crate::broker) directory: DirectoryId,
-    /// The data directory's path, for commands that are logged.
+    /// The data directory path, used in the commands that log messages suggest.
     pub(in crate::broker) data_dir: PathBuf,
     pub(in crate::broker) disk: Arc<dyn Disk>,
     pub(in crate::broker) journal: Arc<Journal>,
     pub(in crate::broker) flusher: Arc<Flusher>,
-    /// The partitions that the last run closed cleanly and this run has not opened yet. Opening one reads nothing back.
+    /// The partitions that the last run closed cleanly and this run has not opened yet. They can be opened without crash recovery.
     pub(in crate::broker) left_clean: Mutex<BTreeSet<PartitionId>>,
     pub(in crate::broker) page_cache_topics: Arc<page_cache_topics::PageCacheTopics>,
     pub(in crate::broker) node: Arc<Node>,
@@ -46,13 +46,13 @@ pub(in crate::broker) struct Partitions {
     pub(in crate::broker) wake_housekeeping: Arc<Notify>,
     pub(in crate::broker) compaction_due: visits_due::VisitsDue,
     pub(in crate::broker) metrics: Arc<Metrics>,
-    /// Seeds the groups.
+    /// The source of random seeds for the Raft groups.
     pub(in crate::broker) random: Mutex<StdRng>,
     pub(in crate::broker) tasks: Arc<Tasks>,
 }
 
 impl Partitions {
-    /// Notes the term in which a replica here leads and serves, if it still does. Returns whether the replica is open.
+    /// Records the term in which a local replica serves as leader (`None` if it has stopped serving), and starts or stops its coordinator. Returns whether the replica is open.
     pub(in crate::broker) fn serves(&self, id: PartitionId, term: Option<Term>) -> bool {
         let Some(replica) = self.replicas.get(id) else { return false };
         replica.serves(term);
@@ -65,13 +65,13 @@ impl Partitions {
         true
     }
 
-    /// Ends the coordinator of a partition, of whichever kind.
+    /// Stops the partition's group coordinator or transaction coordinator, if it has one.
     pub(super) fn stop_coordinator(&self, id: PartitionId) {
         self.coordinators.stop(id);
         self.transactions.stop(id);
     }
 
-    /// Returns a partition whose log should be open and is not. It may have bytes that were never synced.
+    /// Returns a partition whose log should be open but is not, if there is one. Such a log may contain unsynced data.
     pub(in crate::broker) fn unopened(&self) -> Option<PartitionId> {
         let known = self.journal.groups().into_iter().filter(|id| *id != PartitionId::CONTROLLER);
         known.chain(self.wanted(&Scope::all()).into_keys()).find(|id| self.replicas.get(*id).is_none())
@@ -79,7 +79,7 @@ impl Partitions {
 
     pub(super) fn count_partitions(&self) {
         let (online, offline) = self.replicas.counts();
-        let gauge = |count: usize| i64::try_from(count).expect("a count fits");
+        let gauge = |count: usize| i64::try_from(count).expect("a count fits in i64");
         self.metrics.partitions_online.set(gauge(online));
         self.metrics.partitions_offline.set(gauge(offline));
     }

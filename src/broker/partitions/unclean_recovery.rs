@@ -1,16 +1,10 @@
-//! Lets partitions that have lost their majority go on from the longest log that is left.
+//! Recovers partitions that have lost their quorum, using the longest surviving log.
 //!
-//! An operator may have given the majority up (`ottla cluster unsafe-recover`). Or the other voters have lost their
-//! disks: then the survivors are known to have all acknowledged records, or the topic acknowledges before it syncs.
+//! Recovery starts in two cases. An operator may have declared a majority of the replicas lost (`ottla cluster unsafe-recover`). Or the other voters have lost their disks, and either the survivors are known to have all acknowledged records or the topic uses page-cache durability.
 //!
-//! Each broker with a survivor asks the others where their logs end. It waits until all have answered, since a longer
-//! log may still come. A log does not count if it lacks an entry that another survivor knows to be committed: even the
-//! latest term may be that of a leader that no majority followed. The broker with the longest log has the controller
-//! note that the partition goes on, under a new incarnation. Its replica is then opened as the group's only voter
-//! (`raft/unclean_recovery`), and the others follow it.
+//! Each broker with a surviving replica asks the other survivors where their logs end. It waits for all responses, because any of them may have a longer log. A log is not eligible if it lacks an entry that another survivor knows to be committed: even the highest term may belong to a leader that never had a majority. The broker with the longest log then records the recovery with the controller, under a new incarnation. Its replica is reopened as the group's only voter (`raft/unclean_recovery`), and the other replicas follow it.
 //!
-//! A partition that was moving may still have a majority, on the brokers it was moving to. So a partition that any
-//! replica serves goes on as it is. The survivors get the time of an election before the partition counts as unserved.
+//! A partition that was being reassigned may still have a quorum on the target brokers, so a partition with a serving leader is never recovered. The survivors are given enough time for an election before the partition is considered leaderless.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -32,30 +26,30 @@ use crate::machine::topic_config::Durability;
 use crate::raft::transport::lending::{self, End};
 use crate::raft::transport::link::Link;
 
-/// How often partitions are checked while some wait to go on.
+/// The polling interval while any partition is waiting for recovery.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Partitions that are compared at the same time.
+/// The maximum number of partitions checked concurrently.
 const AT_ONCE: usize = 16;
-/// Partitions that go on by one entry of the controller's log.
+/// The maximum number of partitions recovered by a single controller log entry.
 const REFOUNDED_MAX: usize = 256;
-/// How long no replica may serve a partition before it goes on. An election takes less.
+/// How long a partition must be without a serving leader before it is recovered. This is longer than an election takes.
 const UNSERVED_FOR: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 struct Look {
-    /// Since when all survivors answer and none of them serves it.
+    /// The time since which all survivors have been reachable without any of them serving as leader.
     unserved: Option<Instant>,
-    /// Why it waits.
+    /// The last logged reason why recovery is waiting.
     logged: LoggedReason,
 }
 
-/// Why a partition goes on without a majority.
+/// The reason why a partition needs unclean recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Why {
-    /// An operator has given its majority up.
+    /// An operator has declared a majority of the replicas lost.
     GivenUp,
-    /// The other voters have lost their disks. `has_all`: the survivors are known to have all acknowledged records.
+    /// The other voters have lost their disks. `has_all` is set if the survivors are known to have all acknowledged records.
     Outnumbered { has_all: bool },
 }
 
@@ -80,7 +74,7 @@ async fn look(partitions: &Partitions) {
 }
 
 impl Partitions {
-    /// Returns the partitions that are to go on and have a surviving replica here: why, and all their survivors.
+    /// Returns the partitions that need recovery and have a surviving local replica, each with the reason and the list of survivors.
     fn needing_recovery(&self) -> BTreeMap<PartitionId, (Why, Vec<ReplicaId>)> {
         let mut found: BTreeMap<PartitionId, (Why, Vec<ReplicaId>)> = self.controller.read(|controller| {
             let given_up = controller.without_majority().map(|(id, left)| (id, (Why::GivenUp, left.to_vec())));
@@ -90,7 +84,8 @@ impl Partitions {
             given_up.chain(outnumbered).collect()
         });
         found.retain(|_, (_, left)| left.iter().any(|replica| replica.broker == self.node.me()));
-        // A topic that is synced by now may have lost records that were not when the power went.
+
+        // Check the `page-cache-topics` file too. A topic that uses `fsync` now may have had unsynced records when the power failed.
         let forgets = |id: &PartitionId| {
             let wanted = self.wanted(&Scope::topic(id.topic));
             let is_page_cache = |wanted: &Wanted| wanted.config.durability == Durability::PageCache;
@@ -100,7 +95,7 @@ impl Partitions {
         found
     }
 
-    /// Lets the partitions go on that can. Returns whether any had to.
+    /// Recovers all partitions that are ready. Returns whether any partition needed recovery.
     async fn recover_all(&self, looks: &mut BTreeMap<PartitionId, Look>) -> bool {
         let due = self.needing_recovery();
         let mut known = std::mem::take(looks);
@@ -112,16 +107,18 @@ impl Partitions {
             (id, look, found.map(|(me, last)| (id, why, me, last)))
         });
         let looked_at: Vec<_> = looking.buffer_unordered(AT_ONCE).collect().await;
+
         let mut may_go_on = Vec::new();
         for (id, look, found) in looked_at {
             may_go_on.extend(found);
             looks.insert(id, look);
         }
+
         for some in may_go_on.chunks(REFOUNDED_MAX) {
             let replicas: Vec<_> = some.iter().map(|(id, _, me, _)| (*id, *me)).collect();
             let refound = |controller: &Controller| Ok::<_, Infallible>((controller.decide_refound(&replicas), ()));
             if let Err(error) = self.controller.change(refound).await {
-                tracing::warn!(%error, "that partitions go on without their majority could not be written down; it is tried again");
+                tracing::warn!(%error, "failed to record the unclean recovery of partitions with the controller; will retry");
                 break;
             }
             some.iter().for_each(|(id, why, _, last)| say(*id, *why, *last));
@@ -129,7 +126,7 @@ impl Partitions {
         has_left
     }
 
-    /// Returns the replica here and its last entry, if the partition is to go on from it.
+    /// Returns the local replica and its last log entry if the partition should be recovered from this replica.
     async fn may_go_on(
         &self,
         id: PartitionId,
@@ -142,14 +139,14 @@ impl Partitions {
             Ok(last) => Some((me, last)),
             Err(waits) => {
                 if look.logged.is_news(&waits) {
-                    tracing::warn!(partition = %id, why = waits, "a partition that has lost its majority waits to go on");
+                    tracing::warn!(partition = %id, why = waits, "a partition has lost its quorum and is waiting for unclean recovery");
                 }
                 None
             }
         }
     }
 
-    /// Returns the last entry here, if the partition is to go on from this log. The error says why not, or not yet.
+    /// Compares the logs of all survivors, and returns the last local entry if recovery should use the local log. Otherwise, the error explains why not, or why not yet.
     async fn compare(
         &self,
         id: PartitionId,
@@ -157,15 +154,15 @@ impl Partitions {
         (me, left): (ReplicaId, &[ReplicaId]),
         look: &mut Look,
     ) -> Result<Option<LogId>, String> {
-        let replica = self.replicas.get(id).ok_or("it is not open here")?;
+        let replica = self.replicas.get(id).ok_or("the partition is not open on this broker")?;
         let log = Arc::clone(replica.log());
-        // This leader has every committed entry, and no other replica can be elected. The group would seem served for
-        // ever: new replicas answer their leader before they vote.
+        // A leader without a quorum recovers immediately: it has every committed entry, and no other replica can be elected. Waiting would never end, because new replicas acknowledge the leader before they become voters, which makes the partition look healthy.
         if why != Why::GivenUp && replica.group().term().is_some() && is_alone(&replica.group().members().voters, left)
         {
             return Ok(log.state().last);
         }
         drop(replica);
+
         let mut links = Vec::new();
         for other in left.iter().filter(|other| **other != me) {
             let link = self.node.peers().link(other.broker);
@@ -174,21 +171,22 @@ impl Partitions {
         let committed =
             self.ends(&log, &links, None).await?.values().filter_map(|end| end.committed).max_by_key(|id| id.index);
         let ends = self.ends(&log, &links, committed).await?;
+
         if let Some((leader, _)) = ends.iter().find(|(_, end)| end.serves) {
             look.unserved = None;
-            return Err(format!("broker {leader} leads it, and most of those that vote are there"));
+            return Err(format!("broker {leader} is the leader, and a majority of the voters are online"));
         }
         if look.unserved.get_or_insert_with(Instant::now).elapsed() < UNSERVED_FOR {
-            return Err("some of those that are left may be about to elect one of them".to_owned());
+            return Err("the surviving replicas may be about to elect a leader".to_owned());
         }
         match best(&ends) {
             Some(best) if best == self.node.me() => Ok(ends[&best].last),
-            Some(better) => Err(format!("it goes on from the log of broker {better}")),
-            None => Err("none of those that are left holds all that is known to be committed".to_owned()),
+            Some(better) => Err(format!("the partition will be recovered from the log of broker {better}")),
+            None => Err("no surviving replica has all entries that are known to be committed".to_owned()),
         }
     }
 
-    /// Returns where each survivor's log ends, and whether it has the entry `holds`.
+    /// Returns where each survivor's log ends, and whether that log contains the entry `holds`.
     async fn ends(
         &self,
         log: &Log,
@@ -203,7 +201,7 @@ impl Partitions {
     }
 }
 
-/// Returns whether some set of voters has no majority among the replicas that are `there`.
+/// Returns whether the replicas in `there` fail to form a majority in at least one of the voter sets.
 fn is_alone(voters: &[BTreeSet<ReplicaId>], there: &[ReplicaId]) -> bool {
     voters.iter().any(|set| 2 * set.iter().filter(|voter| there.contains(voter)).count() <= set.len())
 }
@@ -212,21 +210,21 @@ fn say(partition: PartitionId, why: Why, last: Option<LogId>) {
     match why {
         Why::Outnumbered { has_all: true } => tracing::warn!(
             %partition, ?last,
-            "half of a partition's replicas have lost their disks: it goes on from this broker's log, which has all that was acknowledged"
+            "half of a partition's replicas have lost their disks: recovering from this broker's log, which has all acknowledged records"
         ),
         Why::Outnumbered { has_all: false } => tracing::error!(
             %partition, ?last,
-            "most replicas of a partition that acknowledges before it syncs have forgotten: it goes on from this broker's log, and acknowledged \
-             records may be gone"
+            "most replicas of a partition with page-cache durability have lost data: recovering from this broker's \
+             log; acknowledged records may be lost"
         ),
         Why::GivenUp => tracing::error!(
             %partition, ?last,
-            "the majority of a partition was given up: it goes on from this broker's log, alone; what only the lost brokers had of it is gone"
+            "a majority of a partition's replicas were declared lost: recovering from this broker's log alone; records that only the lost brokers had are gone"
         ),
     }
 }
 
-/// Returns the broker with the longest log, as in an election, of those that have all that is known to be committed.
+/// Returns the broker with the most up-to-date log (by term, then index), among those that have every entry known to be committed.
 fn best(ends: &BTreeMap<BrokerId, End>) -> Option<BrokerId> {
     let whole = ends.iter().filter(|(_, end)| end.holds);
     let order = |end: &End| end.last.map(|last| (last.term, last.index));
@@ -263,8 +261,8 @@ mod tests {
     #[test]
     fn the_longest_log_goes_on_but_never_one_that_lacks_what_is_committed() {
         assert_eq!(best_of(&[end((2, 7), true), end((2, 9), true), end((1, 20), true)]), Some(2));
-        assert_eq!(best_of(&[end((2, 7), true), end((2, 7), true)]), Some(1), "one of them, and all agree which");
-        // The last one led in term 3 and was not followed, while the others committed entries of term 2 in term 4.
+        assert_eq!(best_of(&[end((2, 7), true), end((2, 7), true)]), Some(1), "the lowest broker id breaks a tie");
+        // Broker 3 was the leader in term 3 but had no followers. In term 4, the other brokers committed entries from term 2.
         assert_eq!(best_of(&[end((2, 7), true), end((2, 6), true), end((3, 30), false)]), Some(1));
         let empty = End { last: None, committed: None, holds: true, serves: false };
         assert_eq!(best_of(&[empty, end((0, 0), true)]), Some(2));

@@ -1,4 +1,4 @@
-//! The partitions that compaction is to look at soon.
+//! The queue of partitions that need a compaction check.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What the controller wants this broker to hold of one partition.
+//! The controller's assignment of one partition to this broker.
 
 use std::sync::Arc;
 
@@ -6,20 +6,20 @@ use crate::ids::{BrokerId, ReplicaId};
 use crate::log::Damage;
 use crate::machine::topic_config::TopicConfig;
 
-/// What the controller's state says of a partition that is held here.
+/// The metadata of a partition that is assigned to this broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
-    /// The topic's name, for the log.
+    /// The topic name, for log messages.
     pub(crate) name: String,
-    /// This broker's replica of it.
+    /// The id of this broker's replica.
     pub(crate) me: ReplicaId,
-    /// The replicas that its group began with, the preferred leader first.
+    /// The initial replicas of the Raft group, with the preferred leader first.
     pub(crate) founders: Vec<ReplicaId>,
-    /// The brokers that should lead it, the preferred one first.
+    /// The assigned brokers in order of leader preference.
     pub(crate) order: Vec<BrokerId>,
-    /// Whether other brokers hold the group's entries and can fill this replica.
+    /// Whether other brokers have the partition's data, so that this replica can be rebuilt from them.
     pub(crate) is_shared: bool,
     pub(crate) config: Arc<TopicConfig>,
-    /// Known damage of its log, met when it was open before.
+    /// The corrupt ranges found when the log was last open.
     pub(crate) damage: Vec<Damage>,
 }

@@ -1,4 +1,4 @@
-//! A broker whose disk is full hands its leaderships to replicas on brokers with space, where writes can go on.
+//! Transfers leaderships away from a broker with a full disk to brokers with free space, so that writes can continue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::raft::Group;
 use crate::raft::blocking::on_disk;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A full disk needs this many times the margin before it counts as free again, so that leaderships do not flap.
+/// A full disk must regain this multiple of the usual free-space margin before it is no longer considered full. This keeps leaderships from flapping.
 const HYSTERESIS: u64 = 2;
 
-/// Runs until it is dropped.
+/// Monitors free disk space until the future is dropped.
 pub(crate) async fn run(this: Arc<Reassignment>, disk: Arc<dyn Disk>) {
     loop {
         let checked = Arc::clone(&disk);
@@ -25,7 +25,7 @@ pub(crate) async fn run(this: Arc<Reassignment>, disk: Arc<dyn Disk>) {
             if is_full && !was_full {
                 tracing::warn!(
                     free_bytes = space.free_bytes,
-                    "leaderships move to other brokers, because this one's disk is full"
+                    "the disk is full; transferring leaderships to other brokers"
                 );
             }
             if is_full {
@@ -37,7 +37,7 @@ pub(crate) async fn run(this: Arc<Reassignment>, disk: Arc<dyn Disk>) {
 }
 
 impl Reassignment {
-    /// Hands over a limited number of leaderships: those of coordinators first, and of hibernating partitions last.
+    /// Transfers a limited number of leaderships. Coordinator partitions go first, and hibernating partitions go last.
     async fn hand_over_some(&self) {
         if !self.node.alive().into_iter().any(|broker| self.node.full_disks.get(broker) == Some(false)) {
             return;
@@ -58,13 +58,13 @@ impl Reassignment {
         }
     }
 
-    /// An older broker is no target: it does not report its space, and would hand the leadership back.
+    /// Transfers a group's leadership to a broker with free space, and returns whether it succeeded. Brokers on older releases are skipped, because they do not report their free space and would transfer the leadership back.
     async fn hand_to_broker_with_space(&self, group: &Group) -> bool {
         let mut targets = group.others();
         targets.retain(|replica| self.node.full_disks.get(replica.broker) == Some(false));
         let spread = usize::try_from(group.id().partition.0).unwrap_or(0).checked_rem(targets.len());
         targets.rotate_left(spread.unwrap_or(0));
-        // Without a majority that has space, another leader could commit no more than this one.
+        // Skip the transfer unless a majority of the voters have free space, because a new leader could not commit either.
         targets.retain(|target| !self.node.full_disks.block_majority(target.broker, || group.members().voters));
         for target in targets {
             if hand_over(&self.node, group, Some(target)).await {

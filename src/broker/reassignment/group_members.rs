@@ -1,4 +1,4 @@
-//! Gives groups the members and leaders that the controller has decided on. Each group's leader does so for its own.
+//! Applies the controller's replica assignments and preferred leaders to Raft groups. Each leader changes the membership of its own group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -21,24 +21,24 @@ use crate::raft::transport::cleaned::cleaned_end;
 use crate::raft::{Group, Node, ProposeError};
 use crate::replica::Replica;
 
-/// How often groups are compared with the controller's state while it does not change.
+/// How often group membership is compared with the cluster metadata while the metadata is unchanged.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The pause before groups are compared again while members are changing.
+/// The polling interval while a membership change is in progress.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// How long one step may take. It is retried later: the group has lost its majority, or its disk is stuck.
+/// The timeout for one membership change step. A timeout means that the group has lost its quorum or its disk is stalled, and the step is retried later.
 const STEP_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a voter of the controller's group may be silent before another broker takes its place, if one can.
+/// How long a controller voter may be unreachable before it is replaced, if another broker is available.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(30);
-/// How long a broker must have been heard before it gets leaderships back, and replicas from others.
+/// How long a broker must be continuously reachable before leaderships and replicas are moved to it.
 pub(crate) const STEADY_AFTER: Duration = Duration::from_secs(10);
-/// The most leaderships that one broker gives back at once, since clients have to find the new leaders.
+/// The maximum number of leaderships that a broker returns to preferred leaders per round. It is limited because clients must discover each new leader.
 const RETURNS_MAX: usize = 8;
-/// How long a stopping broker waits until others lead what it led.
+/// How long a stopping broker waits for other brokers to take over its leaderships.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
-/// How often it checks that.
+/// How often a stopping broker checks whether its leadership transfers have completed.
 const HAND_OVER_LOOK: Duration = Duration::from_millis(10);
 
-/// Runs until `stop` turns true. `meet_peers` takes note of brokers that the controller has come to know.
+/// Reconciles group membership and leadership until `stop` becomes true. `meet_peers` is called in each round to pick up brokers that were added to the cluster metadata.
 pub(crate) async fn run(this: Arc<Reassignment>, meet_peers: impl Fn(), mut stop: watch::Receiver<bool>) {
     let mut decided = this.controller.decided();
     let (mut availability, mut pending) = (AvailabilityTracker::default(), PendingChecks::default());
@@ -60,8 +60,7 @@ pub(crate) async fn run(this: Arc<Reassignment>, meet_peers: impl Fn(), mut stop
     }
 }
 
-/// Returns how many voters the controller's group has among that many brokers. An even number would survive no more
-/// losses than one voter fewer. The other brokers have the group's state all the same.
+/// Returns the number of controller voters for a cluster of the given size. The number is odd, because an even number tolerates no more failures than one voter fewer. The remaining brokers replicate the controller log as learners.
 const fn voters_of(brokers: usize) -> usize {
     match brokers {
         0 => 0,
@@ -71,8 +70,7 @@ const fn voters_of(brokers: usize) -> usize {
     }
 }
 
-/// Chooses the voters of the controller's group among `staying`, the replicas on brokers that are to stay. Present
-/// voters stay, the leader `me` first, unless they are lost and others can take their place.
+/// Chooses the controller voters from `staying`, the replicas on brokers that are not being drained. Current voters are preferred, starting with the leader `me`. A lost voter is replaced if another broker is available.
 fn choose(
     staying: &BTreeSet<ReplicaId>,
     present: &BTreeSet<ReplicaId>,
@@ -84,17 +82,17 @@ fn choose(
     by_merit.into_iter().take(voters_of(staying.len())).collect()
 }
 
-/// Since when brokers have been heard, or silent.
+/// Tracks how long each broker has been reachable or unreachable.
 #[derive(Default)]
 pub(crate) struct AvailabilityTracker {
     heard: BTreeMap<BrokerId, Instant>,
     silent: BTreeMap<BrokerId, Instant>,
-    /// When moves were last decided.
+    /// The last time replica rebalancing ran.
     pub(crate) relocated: Option<Instant>,
 }
 
 impl AvailabilityTracker {
-    /// Returns whether a broker was heard for [`STEADY_AFTER`], so that it is not about to go again.
+    /// Returns whether a broker has been reachable for [`STEADY_AFTER`], and is therefore unlikely to be flapping.
     pub(crate) fn is_steady(&self, broker: BrokerId) -> bool {
         self.heard.get(&broker).is_some_and(|since| since.elapsed() > STEADY_AFTER)
     }
@@ -103,17 +101,17 @@ impl AvailabilityTracker {
         self.heard.keys().copied().filter(|broker| self.is_steady(*broker)).collect()
     }
 
-    /// Returns the brokers that were silent for [`LOST_AFTER`].
+    /// Returns the brokers that have been unreachable for [`LOST_AFTER`].
     pub(crate) fn lost(&self) -> BTreeSet<BrokerId> {
         self.silent.iter().filter(|(_, since)| since.elapsed() > LOST_AFTER).map(|(broker, _)| *broker).collect()
     }
 }
 
-/// What the controller's state says that a partition should have.
+/// The replicas that the cluster metadata assigns to a partition.
 #[derive(Clone, PartialEq, Eq)]
 struct TargetReplicas {
     replicas: Vec<ReplicaId>,
-    /// The entry since which its replicas have been moving, if they are.
+    /// The controller log index at which the ongoing reassignment started, or `None` if there is no reassignment.
     since: Option<RaftIndex>,
 }
 
@@ -136,11 +134,11 @@ impl Reassignment {
         if !self.controller.read(|controller| controller.decide_replicate_internal(is_alive)).is_empty()
             && let Err(error) = self.controller.change(raise).await
         {
-            tracing::debug!(%error, "internal topics could not be given more replicas; it is tried again");
+            tracing::debug!(%error, "failed to add replicas to internal topics; will retry");
         }
     }
 
-    /// Notes which brokers are heard.
+    /// Updates `availability` with the brokers that are currently reachable and unreachable.
     fn take_attendance(&self, availability: &mut AvailabilityTracker) {
         let brokers: BTreeSet<BrokerId> =
             self.controller.read(|controller| controller.brokers().map(|(id, _)| id).collect());
@@ -152,16 +150,17 @@ impl Reassignment {
                 since.entry(broker).or_insert_with(Instant::now);
             });
         }
+
         let now = Instant::now();
         for (broker, since) in &mut availability.heard {
-            // The broker may have been silent between two checks.
+            // The broker may have been briefly unreachable between two checks, so also consult the failure detector.
             if let Some(steady_since) = self.node.heard_for(*broker).and_then(|time| now.checked_sub(time)) {
                 *since = steady_since.max(*since);
             }
         }
     }
 
-    /// Takes a step towards the wanted members of the controller's group. Returns whether another one is needed.
+    /// Moves the controller group one step toward its target membership. Returns whether more steps are needed.
     async fn settle_controller(&self, availability: &AvailabilityTracker) -> bool {
         if !self.controller.leads() {
             return false;
@@ -175,6 +174,7 @@ impl Reassignment {
             let staying = all.iter().copied().filter(|replica| !controller.is_draining(replica.broker));
             (all.clone(), staying.collect::<BTreeSet<ReplicaId>>())
         });
+
         let group = self.controller.group();
         self.nudge(group).await;
         let members = group.members();
@@ -183,8 +183,7 @@ impl Reassignment {
         !settle(&self.node, group, &members, &TargetMembers { all: &all, ..TargetMembers::of(&voters) }).await
     }
 
-    /// Sends a heartbeat if a live member lacks entries, or may not know that they are committed. In an idle group it
-    /// would hear of that only with the next entry.
+    /// Sends a heartbeat if a live member is missing entries or may not know that they are committed. In an idle group, that member would otherwise have to wait for the next write.
     async fn nudge(&self, group: &Group) {
         let members = group.members();
         let mut all = members.voters.iter().flatten().chain(&members.learners);
@@ -193,7 +192,7 @@ impl Reassignment {
         }
     }
 
-    /// Returns what a partition should have; `None` if it was deleted.
+    /// Returns the assigned replicas of a partition, or `None` if the partition was deleted.
     fn target(&self, id: PartitionId) -> Option<TargetReplicas> {
         self.controller.read(|controller| {
             let replicas = controller.replicas(id)?.to_vec();
@@ -201,7 +200,7 @@ impl Reassignment {
         })
     }
 
-    /// Sends heartbeats in groups led here whose members lack entries.
+    /// Sends a heartbeat in each locally led group that has a lagging live follower.
     async fn nudge_behind(&self) {
         for (id, brokers) in self.node.behind_here() {
             let Some(replica) = self.replicas.get(id).filter(|replica| replica.term().is_some()) else { continue };
@@ -211,24 +210,24 @@ impl Reassignment {
         }
     }
 
-    /// Takes a step in each partition led here that lacks its wanted members. Returns whether another one is needed.
+    /// Moves each locally led partition one step toward its target membership. Returns whether more steps are needed.
     async fn settle_partitions(&self, pending: &mut PendingChecks) -> bool {
         self.nudge_behind().await;
         let elected = std::mem::take(&mut *self.elected.lock());
         let scope = self.controller.read(|controller| pending.take(controller, Instant::now())).and(elected);
         let due = self.replicas.ids_in(&scope);
         self.metrics.compared(due.len());
+
         let mut open = Vec::new();
         for replica in due.into_iter().filter_map(|id| self.replicas.get(id)) {
             if replica.term().is_none() {
-                // The replica may be elected and still wait for its lease.
+                // Check again later if the replica has won the election but is still waiting for its lease.
                 let is_open = replica.group().term().is_some();
                 pending.note(replica.id(), Found { is_open, is_astray: false });
                 continue;
             }
             self.nudge(replica.group()).await;
-            // The members are read before the controller's state. If they change after that, the step that rests on
-            // them fails.
+            // Read the Raft membership before the cluster metadata. If the membership changes after this read, the step based on it fails safely.
             let members = replica.group().members();
             let Some(target) = self.target(replica.id()) else { continue };
             let is_settled = target.is_met(&members);
@@ -238,7 +237,8 @@ impl Reassignment {
                 open.push((replica, members));
             }
         }
-        // A broker that lags behind the controller would give groups members that they should not have any more.
+
+        // Catch up with the controller first. Acting on stale metadata could add members that have since been removed.
         if open.is_empty() || !self.controller.catch_up().await {
             return !open.is_empty();
         }
@@ -260,12 +260,12 @@ impl Reassignment {
         if !settle(&self.node, group, members, &goal).await {
             return true;
         }
-        // Brokers remove the replicas that they are to lose after this report. No election may undo the change then.
+        // Report completion only once the new membership is committed. Brokers then delete the old replicas, so an election must not be able to undo the change.
         if let Some(since) = target.since.filter(|_| members.is_committed && wanted.contains(&group.me())) {
             let settled =
                 |controller: &Controller| Ok::<_, Infallible>((controller.decide_settled(id, &wanted, since), ()));
             if let Err(error) = self.controller.change(settled).await {
-                tracing::debug!(partition = %id, %error, "that a partition has its replicas could not be told; it is tried again");
+                tracing::debug!(partition = %id, %error, "failed to report a completed reassignment to the controller; will retry");
             }
         }
         target.since.is_some() && !members.is_committed
@@ -273,7 +273,7 @@ impl Reassignment {
 }
 
 impl Reassignment {
-    /// Gives leaderships back to the preferred replicas, a few at a time, when their brokers are steady.
+    /// Transfers leaderships back to the preferred replicas, a few at a time, once their brokers have been reachable for long enough.
     async fn give_back(&self, availability: &AvailabilityTracker, pending: &mut PendingChecks) {
         let mut returned = 0;
         for id in pending.not_preferred() {
@@ -288,6 +288,7 @@ impl Reassignment {
             if replica.term().is_none() {
                 continue;
             }
+
             let preferred = self.controller.read(|controller| {
                 let preferred = controller.replicas(replica.id())?.first().copied();
                 preferred.filter(|preferred| !controller.is_draining(preferred.broker))
@@ -295,13 +296,13 @@ impl Reassignment {
             let Some(preferred) = preferred.filter(|preferred| *preferred != replica.group().me()) else { continue };
             let can_lead = availability.is_steady(preferred.broker) && !self.node.full_disks.is_full(preferred.broker);
             if can_lead && hand_over(&self.node, replica.group(), Some(preferred)).await {
-                tracing::debug!(partition = %replica.id(), to = %preferred, "gave a leadership back");
+                tracing::debug!(partition = %replica.id(), to = %preferred, "transferred leadership to the preferred replica");
                 returned += 1;
             }
         }
     }
 
-    /// Hands over all leaderships before this broker stops, and waits until other brokers lead.
+    /// Transfers all leaderships before shutdown, and waits for the new leaders to take over.
     pub(crate) async fn hand_everything_over(&self) {
         let node = &self.node;
         let led: Vec<_> = self.replicas.open().into_iter().filter(|replica| replica.term().is_some()).collect();
@@ -311,6 +312,7 @@ impl Reassignment {
         if self.controller.leads() && hand_over(node, self.controller.group(), None).await {
             moved.push(PartitionId::CONTROLLER);
         }
+
         let count = moved.len();
         let deadline = Instant::now() + HAND_OVER_PATIENCE;
         while !moved.is_empty() && Instant::now() < deadline {
@@ -318,19 +320,19 @@ impl Reassignment {
             moved.retain(|id| node.leader(*id).is_none());
         }
         if count > 0 {
-            tracing::info!(count, without_leader = moved.len(), "handed leaderships over");
+            tracing::info!(count, without_leader = moved.len(), "transferred leaderships");
         }
     }
 }
 
-/// The members that a group should have.
+/// The target membership of a Raft group.
 struct TargetMembers<'a> {
     voters: &'a BTreeSet<ReplicaId>,
     /// The voters and the learners.
     all: &'a BTreeSet<ReplicaId>,
-    /// The voter that should lead.
+    /// The preferred leader.
     preferred: Option<ReplicaId>,
-    /// How far the present voters have cleaned.
+    /// The offset up to which the current voters have compacted.
     cleaned: Option<Offset>,
 }
 
@@ -348,7 +350,7 @@ impl<'a> TargetMembers<'a> {
         members.voters.len() == 1 && members.voters[0] == *self.voters
     }
 
-    /// Returns the voters that are to stay and can lead now, the preferred one first.
+    /// Returns the target voters that can take over leadership now, with the preferred leader first.
     fn transfer_targets(&self, node: &Node, members: &Members) -> Vec<ReplicaId> {
         let [present] = members.voters.as_slice() else { return Vec::new() };
         let fits = |replica: &&ReplicaId| {
@@ -360,7 +362,7 @@ impl<'a> TargetMembers<'a> {
     }
 }
 
-/// Takes one step from the present `members` towards the `goal`. Returns whether it is reached already.
+/// Moves a group one step from its current `members` toward `goal`. Returns `true` if the goal was already met.
 async fn settle(node: &Node, group: &Group, members: &Members, goal: &TargetMembers<'_>) -> bool {
     if goal.is_met(members) && goal.voters.contains(&group.me()) {
         return true;
@@ -368,16 +370,16 @@ async fn settle(node: &Node, group: &Group, members: &Members, goal: &TargetMemb
     match tokio::time::timeout(STEP_PATIENCE, step(node, group, members, goal)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::debug!(partition = %group.id(), %error, "a group's members could not be changed; it is tried again")
+            tracing::debug!(partition = %group.id(), %error, "failed to change the group membership; will retry")
         }
         Err(_) => {
-            tracing::debug!(partition = %group.id(), "changing a group's members takes too long; it is tried again")
+            tracing::debug!(partition = %group.id(), "timed out changing the group membership; will retry")
         }
     }
     false
 }
 
-/// Whether these voters could commit. A change to others would stop the group, and could not be taken back.
+/// Returns whether a majority of `voters` are alive. Switching to a voter set without a live majority would stall the group, and could not be undone.
 fn has_majority(voters: &BTreeSet<ReplicaId>, is_alive: impl Fn(BrokerId) -> bool) -> bool {
     voters.iter().filter(|voter| is_alive(voter.broker)).count() * 2 > voters.len()
 }
@@ -392,28 +394,29 @@ async fn step(node: &Node, group: &Group, members: &Members, goal: &TargetMember
         }
         return Ok(());
     }
+
     let is_ready = |replica: &ReplicaId| {
         members.voters.iter().any(|set| set.contains(replica)) || members.is_caught_up(*replica, BEHIND_MAX)
     };
     if !goal.voters.iter().all(is_ready) || !has_majority(goal.voters, |broker| node.is_alive(broker)) {
         return Ok(());
     }
-    // A leader that is to go hands over to a voter that is to stay, which goes on from here. If there is none yet, the
-    // voters are changed first.
+
+    // A leader that is being removed transfers leadership to a remaining voter, which continues the change. If no such voter exists yet, the voter set is changed first.
     if !goal.voters.contains(&group.me())
         && let Some(target) = goal.transfer_targets(node, members).first()
     {
-        tracing::info!(partition = %group.id(), to = %target, "handing over: this replica is to go");
+        tracing::info!(partition = %group.id(), to = %target, "transferring leadership because this replica is being removed");
         hand_over(node, group, Some(*target)).await;
         return Ok(());
     }
+
     if !goal.has_voters(members) {
-        // As the leader, a replica that has not cleaned would serve values whose tombstones the others are about to
-        // remove. A consumer that goes on at one of them would never hear of the deletion.
+        // Promote a learner only after it has compacted as far as the voters. Otherwise, as leader, it could serve values whose tombstones the other replicas are about to remove, and a consumer that later switched to one of them would miss the deletion.
         if let Some(cleaned) = goal.cleaned {
             for learner in goal.voters.intersection(&members.learners) {
                 if !cleaned_end(node, group.id(), *learner).await.is_ok_and(|end| end >= cleaned) {
-                    // After a restart the learner may not know that the cleaning is committed.
+                    // After a restart, the learner may not know that the compaction command is committed.
                     group.heartbeat().await;
                     return Ok(());
                 }
@@ -423,8 +426,9 @@ async fn step(node: &Node, group: &Group, members: &Members, goal: &TargetMember
         tracing::info!(partition = %group.id(), voters = names.join(" "), "changing the voters");
         return group.change_voters(goal.voters.clone(), members.at).await;
     }
+
     let mut surplus: BTreeSet<ReplicaId> = members.learners.difference(goal.all).copied().collect();
-    // The leader cannot remove itself. The next leader does.
+    // A leader cannot remove itself, so leave that to the next leader.
     surplus.remove(&group.me());
     if surplus.is_empty() { Ok(()) } else { group.remove_learners(surplus).await }
 }
@@ -459,7 +463,7 @@ mod tests {
         assert_eq!(chosen(&[1, 2], &[1, 2, 3], &[]), [2], "the leader stays a voter");
         assert_eq!(chosen(&[1, 2, 3, 4], &[2, 3, 4], &[]), [2, 3, 4]);
         assert_eq!(chosen(&[1, 2, 3, 4], &[2, 3, 4], &[3]), [1, 2, 4]);
-        assert_eq!(chosen(&[1, 2, 3], &[1, 2, 3], &[3]), [1, 2, 3], "no broker can take its place");
+        assert_eq!(chosen(&[1, 2, 3], &[1, 2, 3], &[3]), [1, 2, 3], "no broker can replace the lost voter");
         assert_eq!(chosen(&[1, 2, 3, 4, 5, 6], &[1, 2, 3], &[]).len(), 5);
     }
 }

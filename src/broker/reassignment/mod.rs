@@ -1,9 +1,9 @@
-//! Gives groups the members and leaders that the controller decided on.
+//! Carries out replica reassignments and leadership transfers.
 //!
-//! - [`group_members`]: each leader adds and removes members of its own groups, and hands leaderships over.
-//! - [`rebalance`]: the controller's leader moves replicas, so that brokers hold about as many.
-//! - [`full_disk`]: a broker without space hands its leaderships over.
-//! - [`pending_checks`]: which partitions have to be looked at.
+//! - [`group_members`]: each leader adds and removes members of its own Raft groups, and transfers leadership.
+//! - [`rebalance`]: the controller leader reassigns replicas to balance them across brokers.
+//! - [`full_disk`]: a broker with a full disk transfers its leaderships.
+//! - [`pending_checks`]: tracks the partitions whose membership needs to be checked.
 
 pub(super) mod full_disk;
 pub(super) mod group_members;
@@ -23,18 +23,18 @@ use crate::raft::Node;
 use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
-/// What these tasks work with. A broker without others has none of them.
+/// The state shared by the reassignment tasks, which do not run on a standalone broker.
 pub(super) struct Reassignment {
     pub(super) broker: BrokerId,
     pub(super) node: Arc<Node>,
     pub(super) controller: Arc<ControllerHandle>,
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) metrics: Arc<Metrics>,
-    /// Whether replicas move by themselves to brokers that hold fewer: `cluster.balance`.
+    /// Whether replicas are automatically rebalanced across brokers (`cluster.balance`).
     pub(super) balances: bool,
-    /// Partitions that this broker leads since the last look.
+    /// The partitions for which this broker has become leader since the last check.
     pub(super) elected: Mutex<BTreeSet<PartitionId>>,
-    /// Woken when this broker begins to lead a partition whose replicas are moving.
+    /// Notified when this broker becomes the leader of a partition that is being reassigned.
     pub(super) took_over: Notify,
 }
 
@@ -58,7 +58,7 @@ impl Reassignment {
         })
     }
 
-    /// This broker leads a partition from now on.
+    /// Records that this broker has become the leader of a partition.
     pub(super) fn leads(&self, id: PartitionId) {
         self.elected.lock().insert(id);
         if self.controller.read(|controller| controller.pending_move(id).is_some()) {

@@ -1,4 +1,4 @@
-//! The partitions led here that have to be compared with the controller's state, until they are as they should be.
+//! Tracks the locally led partitions whose membership or leader may differ from the cluster metadata.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,32 +8,32 @@ use tokio::time::Instant;
 use crate::ids::{PartitionId, RaftIndex};
 use crate::machine::controller::{Controller, Scope};
 
-/// How often all partitions are compared, to correct what was missed.
+/// How often all partitions are checked, in case a change was missed.
 const LOOK_AT_ALL_EVERY: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingChecks {
-    /// The version of the controller's state at the last comparison.
+    /// The metadata version at the last check.
     seen: Option<RaftIndex>,
-    /// When all partitions were last compared.
+    /// The last time all partitions were checked.
     all_at: Option<Instant>,
-    /// Partitions that are not, or not for certain, as they should be.
+    /// The partitions that are not known to have their target membership yet.
     open: BTreeSet<PartitionId>,
-    /// Partitions led here that another replica should lead.
+    /// The locally led partitions whose preferred leader is another replica.
     not_preferred: BTreeSet<PartitionId>,
 }
 
-/// What a comparison has found of a partition with a replica here.
+/// The result of comparing a local partition with the cluster metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Found {
-    /// Whether it has to be compared again.
+    /// Whether the partition must be checked again.
     pub(crate) is_open: bool,
-    /// Whether it is led here although another replica should lead it.
+    /// Whether this broker leads the partition although another replica is the preferred leader.
     pub(crate) is_astray: bool,
 }
 
 impl PendingChecks {
-    /// Returns the partitions to compare now. The caller has to note what it finds.
+    /// Returns the partitions to check now. The caller must record the result for each of them.
     pub(crate) fn take(&mut self, controller: &Controller, now: Instant) -> Scope {
         if self.all_at.is_none_or(|at| now.duration_since(at) >= LOOK_AT_ALL_EVERY) {
             (self.seen, self.all_at) = (None, Some(now));
@@ -78,7 +78,7 @@ mod tests {
         let topic = Topic { id: TopicId([number; 16]), name: format!("t{number}"), partitions, configs: Values::new() };
         let (entry, index) = (encode_entry(&[Record::TopicCreated(topic)]), RaftIndex(number.into()));
         let id = LogId { term: Term(1), index };
-        controller.apply(Committed { id, payload: Payload::Command(&entry) }).expect("it can be read");
+        controller.apply(Committed { id, payload: Payload::Command(&entry) }).expect("the entry is valid");
     }
 
     fn look(pending: &mut PendingChecks, controller: &Controller, now: Instant) -> Vec<PartitionId> {
@@ -93,7 +93,7 @@ mod tests {
     fn a_turn_looks_at_what_has_changed_and_at_what_was_left_open() {
         let (mut pending, mut controller, now) = (PendingChecks::default(), Controller::default(), Instant::now());
         create(&mut controller, 1, 1000);
-        assert_eq!(look(&mut pending, &controller, now).len(), 1000, "at first all");
+        assert_eq!(look(&mut pending, &controller, now).len(), 1000, "the first check covers all partitions");
         assert_eq!(look(&mut pending, &controller, now), []);
         create(&mut controller, 2, 1);
         assert_eq!(look(&mut pending, &controller, now), [partition(2, 0)]);
@@ -104,6 +104,6 @@ mod tests {
         assert_eq!(pending.not_preferred(), [partition(2, 0)]);
         pending.note(partition(2, 0), Found::default());
         assert_eq!(pending.not_preferred(), []);
-        assert_eq!(look(&mut pending, &controller, now + LOOK_AT_ALL_EVERY).len(), 1001, "seldom all");
+        assert_eq!(look(&mut pending, &controller, now + LOOK_AT_ALL_EVERY).len(), 1001, "the periodic check covers all partitions");
     }
 }

@@ -1,4 +1,4 @@
-//! Moves replicas away from drained brokers, and to brokers that hold fewer. Only the controller's leader does so.
+//! Reassigns replicas away from draining brokers and toward brokers with fewer replicas. Runs only on the controller leader.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -10,30 +10,32 @@ use crate::broker::reassignment::group_members::AvailabilityTracker;
 use crate::machine::controller::Controller;
 use crate::machine::controller::balance::Availability;
 
-/// How often moves are decided: all partitions are counted each time.
+/// The minimum interval between rebalancing runs, each of which scans all partitions.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 impl Reassignment {
-    /// Begins the moves that are due, a few at a time.
+    /// Starts the reassignments needed to balance the cluster, a few at a time.
     pub(crate) async fn rebalance(&self, availability: &mut AvailabilityTracker) {
         let is_soon = availability.relocated.is_some_and(|last| last.elapsed() < LOOK_EVERY);
         if is_soon || !self.controller.leads() {
             return;
         }
         availability.relocated = Some(Instant::now());
+
         let presence = Availability { steady: availability.steady(), lost: availability.lost() };
         let evens_out = self.balances;
         if self.controller.read(|controller| controller.decide_moves(&presence, evens_out)).is_empty() {
             return;
         }
+
         let decide = |controller: &Controller| {
             let records = controller.decide_moves(&presence, evens_out);
             let count = records.len();
             Ok::<_, Infallible>((records, count))
         };
         match self.controller.change(decide).await {
-            Ok(count) => tracing::info!(count, "moving replicas to even out what brokers hold"),
-            Err(error) => tracing::debug!(%error, "replicas could not be moved; it is tried again"),
+            Ok(count) => tracing::info!(count, "reassigning replicas to balance the brokers"),
+            Err(error) => tracing::debug!(%error, "failed to start reassignments; will retry"),
         }
     }
 }
