@@ -31,7 +31,7 @@ fn the_shipped_file_holds_every_key_with_its_default() {
     }
 }
 
-/// Every key with a value that is not its default.
+/// A configuration file that sets every key to a non-default value.
 pub(super) const EVERY_KEY: &str = r#"
 [broker]
 id = 7
@@ -132,7 +132,7 @@ sample = 19
 
 #[test]
 fn every_key_can_be_set() {
-    let config = load(EVERY_KEY).expect("the file is right");
+    let config = load(EVERY_KEY).expect("the file is valid");
     assert_eq!(config.broker.id, BrokerId(7));
     assert_eq!(config.broker.durability, Durability::PageCache);
     assert_eq!(config.kafka.advertised(9093), HostPort::new("broker.example.com", 9093));
@@ -153,7 +153,7 @@ fn every_key_can_be_set() {
     assert_eq!(config.admin.listen, Some(HostPort::new("127.0.0.1", 9645)));
     assert_eq!(load("[admin]\nlisten = \"\"\n").map(|config| config.admin.listen), Ok(None));
     let left = EVERY_KEY.lines().filter(|line| line.contains(" = ")).count();
-    assert_eq!(left, KEYS.len(), "a key has no line in this test");
+    assert_eq!(left, KEYS.len(), "a key is missing from EVERY_KEY");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn listeners_stand_beside_the_first_one_or_in_its_place() {
     );
     let second = "[[kafka.listener]]\nlisten = '0.0.0.0:9094'\nprotocol = 'SASL_SSL'\n";
     for (file, told) in [
-        (&*format!("{secure}{second}"), "ottla.toml:3: kafka.listener: SASL_SSL needs an advertise"),
+        (&*format!("{secure}{second}"), "ottla.toml:3: kafka.listener: SASL_SSL needs an advertised address"),
         (&format!("{secure}{second}"), "two listeners are called SASL_SSL"),
         (
             &format!("{secure}advertize = 'a:1'"),
@@ -257,7 +257,7 @@ fn seeds_are_a_list_in_the_file_and_have_commas_in_the_environment() {
     assert_eq!(from_env("a:1, b:2").map(|it| it.cluster.seeds), Ok(two.clone()));
     assert_eq!(from_env("[\"a:1\", \"PLAINTEXT://b:2\"]\r").map(|it| it.cluster.seeds), Ok(two.clone()));
     assert_eq!(seeds("\"a:1,b:2\"").map(|it| it.cluster.seeds), Ok(two));
-    assert_eq!(from_env("").map(|it| it.cluster.seeds), Ok(Vec::new()), "an empty text takes the file's away");
+    assert_eq!(from_env("").map(|it| it.cluster.seeds), Ok(Vec::new()), "an empty variable overrides the file");
     for bad in ["\"a:1,,b:2\"", "[\"a:1\", 2]", "[\"a\"]", "[[\"a:1\"]]"] {
         let found = seeds(bad).expect_err(bad).to_string();
         assert!(found.starts_with("ottla.toml:4: cluster.seeds: must be a list of addresses with ports"), "{found}");
@@ -274,7 +274,7 @@ fn a_broker_among_others_must_be_found_by_them() {
     assert!(found[0].starts_with("ottla.toml:5: cluster.listen: 0.0.0.0:9192 listens on every"), "{found:?}");
     assert!(found[0].contains("advertise = \"broker-1.example.com:9192\""), "{found:?}");
     assert!(load(&among("listen = \"[::]:9192\"\nadvertise = \"a.example:9192\"")).is_ok());
-    assert!(load("[cluster]\nlisten = \"0.0.0.0:9192\"\n").is_ok(), "nothing listens there without seeds");
+    assert!(load("[cluster]\nlisten = \"0.0.0.0:9192\"\n").is_ok(), "the inter-broker port is unused without seeds");
     let found = problems(&among("advertise = \"0.0.0.0:9192\""));
     assert_eq!(found, ["ottla.toml:5: cluster.advertise: other brokers cannot connect to 0.0.0.0:9192"]);
 }
@@ -292,10 +292,10 @@ fn a_broker_with_seeds_has_an_id_of_its_own() {
     let seeds = "[cluster]\nseeds = [\"a:1\"]\n";
     let found = problems(seeds);
     assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].contains("broker.id: must be set, and be another one on each broker"), "{found:?}");
+    assert!(found[0].contains("broker.id: must be set to a unique value on each broker"), "{found:?}");
     let with_env =
         Sources { file: Some(("ottla.toml", seeds)), env: env(&[("OTTLA_BROKER_ID", "1")]), flags: Vec::new() };
-    assert_eq!(Config::load(&with_env).map(|config| config.broker.id), Ok(BrokerId(1)), "wherever it is set");
+    assert_eq!(Config::load(&with_env).map(|config| config.broker.id), Ok(BrokerId(1)), "any source can set the id");
 }
 
 #[test]
@@ -305,12 +305,12 @@ fn the_shipped_cluster_is_of_one_piece() {
         include_str!("../../config/cluster/broker-2.toml"),
         include_str!("../../config/cluster/broker-3.toml"),
     ];
-    let brokers = files.map(|file| load(file).expect("a shipped file is right"));
+    let brokers = files.map(|file| load(file).expect("the shipped file is valid"));
     assert_eq!(brokers.each_ref().map(|broker| broker.broker.id.0), [1, 2, 3]);
     assert_eq!(brokers.each_ref().map(|broker| broker.kafka.listen.port), [9092, 9093, 9094]);
     let listeners: Vec<HostPort> = brokers.iter().map(|broker| broker.cluster.listen.clone()).collect();
     for (at, broker) in (1..).zip(&brokers) {
-        assert_eq!(broker.cluster.seeds, listeners, "each names all three, in the same order");
+        assert_eq!(broker.cluster.seeds, listeners, "each file lists all three seeds in the same order");
         assert_eq!(broker.cluster.name, brokers[0].cluster.name);
         assert_eq!(broker.broker.data_dir, PathBuf::from(format!("./ottla-data/broker-{at}")));
     }
@@ -318,7 +318,7 @@ fn the_shipped_cluster_is_of_one_piece() {
         [Some(broker.kafka.listen.clone()), Some(broker.cluster.listen.clone()), broker.admin.listen.clone()]
     };
     let addresses: BTreeSet<HostPort> = brokers.iter().flat_map(all).flatten().collect();
-    assert_eq!(addresses.len(), 9, "no two listen at the same address: {addresses:?}");
+    assert_eq!(addresses.len(), 9, "all listen addresses must be distinct: {addresses:?}");
 }
 
 #[test]
@@ -340,10 +340,10 @@ fn a_request_limit_above_what_brokers_can_send_each_other_is_refused() {
 #[test]
 fn each_listener_has_an_address_of_its_own() {
     let cluster = "[broker]\nid = 1\n[cluster]\nseeds = [\"a:1\"]\nlisten = \"127.0.0.1:9092\"\n";
-    assert_eq!(problems(cluster), ["ottla.toml:5: cluster.listen: 127.0.0.1:9092 is kafka.listen's address already"]);
-    assert!(load("[cluster]\nlisten = \"127.0.0.1:9092\"\n").is_ok(), "nothing listens there without seeds");
+    assert_eq!(problems(cluster), ["ottla.toml:5: cluster.listen: 127.0.0.1:9092 is already used by kafka.listen"]);
+    assert!(load("[cluster]\nlisten = \"127.0.0.1:9092\"\n").is_ok(), "the inter-broker port is unused without seeds");
     let free = "[kafka]\nlisten = \"127.0.0.1:0\"\n[admin]\nlisten = \"127.0.0.1:0\"\n";
-    assert!(load(free).is_ok(), "each takes a free one");
+    assert!(load(free).is_ok(), "port 0 picks a free port for each listener");
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn a_flag_is_stronger_than_the_environment_and_that_than_the_file() {
         env: env(&[("OTTLA_KAFKA_LISTEN", "b:2"), ("OTTLA_BROKER_DATA_DIR", "env"), ("HOME", "/")]),
         flags: vec![Flag { name: "--listen", key: "kafka.listen", value: "c:3".into() }],
     };
-    let config = Config::load(&sources).expect("the sources are right");
+    let config = Config::load(&sources).expect("the sources are valid");
     assert_eq!(config.kafka.listen, HostPort::new("c", 3));
     assert_eq!(config.broker.data_dir, PathBuf::from("env"));
     assert_eq!(config.log.level, "warn");
@@ -379,13 +379,13 @@ fn the_environment_and_flags_are_checked_like_the_file() {
         found.lines().collect::<Vec<_>>(),
         [
             "environment OTTLA_BROKER_ID: broker.id: must be an integer from 0 to 2147483647, not `x`",
-            "environment OTTLA_KAFKA_LISTE: sets no key (did you mean `OTTLA_KAFKA_LISTEN`?)",
+            "environment OTTLA_KAFKA_LISTE: unknown key (did you mean `OTTLA_KAFKA_LISTEN`?)",
             "--listen: kafka.listen: must be an address with a port, like \"127.0.0.1:9092\", not `nowhere`",
         ]
     );
 }
 
-/// The values are as in `.env` files with Windows line ends, quotes, and the habits of other programs.
+/// The values imitate `.env` files, with Windows line endings, quotes, and the conventions of other programs.
 #[test]
 fn values_are_read_with_what_stands_around_them() {
     let clean = [

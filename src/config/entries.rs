@@ -1,4 +1,4 @@
-//! Lists what a file and an environment set, one key at a time, even if they do not load as a whole.
+//! Lists the individual keys set by a file and the environment, even if the configuration as a whole is invalid.
 
 use toml::de::{DeTable, DeValue};
 
@@ -7,27 +7,28 @@ use super::read::{env_name, full_name};
 use super::value::RawValue;
 use super::{Config, KEYS};
 
-/// One key with its value.
+/// One configuration key with its value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// Its line in the file, from 1; `None` if a variable sets it.
+    /// The 1-based line number in the file, or `None` if an environment variable sets the key.
     pub line: Option<usize>,
-    /// `section.name`. If it is not known, it may be any text.
+    /// The key as `section.name`. An unknown key may be any string.
     pub key: String,
-    /// Whether there is such a key.
+    /// Whether the key is a known configuration key.
     pub is_known: bool,
-    /// Whether the key takes this value.
+    /// Whether the value is valid for the key.
     pub is_taken: bool,
-    /// The value. Kinds that no key takes are an empty text.
+    /// The value. TOML types that no key accepts are replaced by an empty string.
     pub value: toml::Value,
 }
 
-/// Returns the entries of a file's text from its top, and then those of the variables whose names begin with `OTTLA_`.
+/// Returns the entries of a TOML file in file order, followed by the entries of the `OTTLA_*` environment variables.
 #[must_use]
 pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<Entry> {
     let line_of = |position: usize| text.get(..position).map_or(1, |before| before.matches('\n').count() + 1);
     let (table, errors) = DeTable::parse_recoverable(text);
     let broken: Vec<usize> = errors.iter().map(|error| line_of(error.span().map_or(0, |span| span.start))).collect();
+
     let mut found = Vec::new();
     flatten("", table.get_ref(), &mut found);
     found.sort_by_key(|(position, ..)| *position);
@@ -36,6 +37,7 @@ pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<Entry> {
         let is_taken = taken == Some(true) && !broken.contains(&line);
         Entry { line: Some(line), key, is_known: taken.is_some(), is_taken, value: plain(value) }
     });
+
     let of_environment = environment.iter().filter(|(name, _)| name.starts_with("OTTLA_")).map(|(name, value)| {
         let key = KEYS.iter().find(|key| env_name(key) == *name).map_or_else(|| name.clone(), full_name);
         let taken = takes(&key, &RawValue::Text(value));
@@ -50,7 +52,7 @@ pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<Entry> {
     of_file.chain(of_environment).collect()
 }
 
-/// Adds each value below a table to `found`, with its position and its dotted key.
+/// Recursively adds each value in a table to `found`, with its byte position and dotted key.
 fn flatten<'a>(prefix: &str, table: &'a DeTable<'a>, found: &mut Vec<(usize, String, &'a DeValue<'a>)>) {
     for (name, value) in table {
         let key = format!("{prefix}{}", name.get_ref());
@@ -65,7 +67,7 @@ fn flatten<'a>(prefix: &str, table: &'a DeTable<'a>, found: &mut Vec<(usize, Str
     }
 }
 
-/// Whether a key takes a value; `None` if there is no such key.
+/// Returns whether `value` is valid for `key`, or `None` if the key is unknown.
 fn takes(key: &str, value: &RawValue<'_>) -> Option<bool> {
     match key.rsplit_once('.')? {
         (listener::KEY, name) => listener::KEYS

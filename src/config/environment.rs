@@ -1,6 +1,6 @@
-//! Environment variables that look like configuration, but are not Ottla's.
+//! Recognizes environment variables that look like Ottla configuration but are meant for, or set by, other software.
 
-/// Kafka's settings, as its container images name them after `KAFKA_` or `KAFKA_CFG_`, and Ottla's variables for them.
+/// Maps the variables of Kafka's container images, without the `KAFKA_` or `KAFKA_CFG_` prefix, to the equivalent Ottla variables.
 const EQUIVALENTS: [(&str, &str); 16] = [
     ("ADVERTISED_LISTENERS", "OTTLA_KAFKA_ADVERTISE"),
     ("AUTO_CREATE_TOPICS_ENABLE", "OTTLA_TOPICS_AUTO_CREATE"),
@@ -19,24 +19,23 @@ const EQUIVALENTS: [(&str, &str); 16] = [
     ("NODE_ID", "OTTLA_BROKER_ID"),
     ("NUM_PARTITIONS", "OTTLA_TOPICS_PARTITIONS"),
 ];
-/// Variables for Kafka's scripts, which a shell may have for other reasons.
+/// The `KAFKA_*` variables used by Kafka's shell scripts. They are not broker settings, so they get no hint.
 const OF_SCRIPTS: [&str; 5] = ["HOME", "CLASSPATH", "OPTS", "HEAP_OPTS", "VERSION"];
 
-/// Whether Kubernetes sets this variable for a Service, or Docker for a linked container. A Service named `ottla-admin`
-/// yields `OTTLA_ADMIN_PORT`, for example.
+/// Returns whether Kubernetes injected this variable for a Service, or Docker injected it for a linked container. For example, a Service named `ottla-admin` produces `OTTLA_ADMIN_PORT`.
 pub(super) fn is_injected(name: &str, value: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let is_service = words.windows(2).any(|pair| matches!(pair, ["SERVICE", "HOST" | "PORT"]));
     let is_port =
         words.windows(3).any(|it| matches!(it, ["PORT", port, "TCP" | "UDP" | "SCTP"] if port.parse::<u16>().is_ok()));
     let is_url = name.ends_with("_PORT") && ["tcp://", "udp://", "sctp://"].iter().any(|it| value.starts_with(it));
-    // A link's `<ALIAS>_NAME` is `/container/alias`; `OTTLA_CLUSTER_NAME` is also a key of ours.
+    // Docker sets `<ALIAS>_NAME` to `/container/alias`. Check the value, because `OTTLA_CLUSTER_NAME` is also a real key.
     let alias = value.strip_prefix('/').and_then(|path| path.split_once('/')).map(|(_, alias)| alias);
     let is_link = alias.is_some_and(|alias| name == format!("{}_NAME", alias.to_uppercase().replace('-', "_")));
     is_service || is_port || is_url || is_link || name.contains("_ENV_")
 }
 
-/// Returns what to set instead of the environment's `KAFKA_*` variables, if it has any. Values are never repeated.
+/// Returns a hint that names the Ottla equivalents of any `KAFKA_*` variables in the environment. The hint never includes their values.
 #[must_use]
 pub fn kafka_hint(environment: &[(String, String)]) -> Option<String> {
     let (mut hints, mut has_others) = (Vec::new(), false);

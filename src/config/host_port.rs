@@ -1,4 +1,4 @@
-//! Addresses as they stand in a configuration.
+//! The `host:port` address type used in the configuration.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,20 +6,20 @@ use std::net::IpAddr;
 /// A host and a port: `127.0.0.1:9092`, `broker-1.example.com:9092`, `[::1]:9092`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
-    /// A name or an address; an IPv6 address without its brackets.
+    /// A host name or IP address. IPv6 addresses are stored without brackets.
     pub host: String,
     /// The port.
     pub port: u16,
 }
 
 impl HostPort {
-    /// A host and a port.
+    /// Creates an address from a host and a port.
     #[must_use]
     pub fn new(host: &str, port: u16) -> Self {
         Self { host: host.into(), port }
     }
 
-    /// Reads what [`fmt::Display`] writes; `None` if it is not that.
+    /// Parses an address in the format written by [`fmt::Display`]. Returns `None` if the text is invalid.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
@@ -33,13 +33,13 @@ impl HostPort {
         (legal && (text.starts_with('[') || !host.contains(':'))).then(|| Self { host: host.into(), port })
     }
 
-    /// Whether it stands for every interface (`0.0.0.0`, `[::]`): fine to listen on, not to connect to.
+    /// Returns whether this is a wildcard address (`0.0.0.0` or `[::]`), which can be listened on but not connected to.
     #[must_use]
     pub fn is_unspecified(&self) -> bool {
         self.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
     }
 
-    /// The address that others are told of a listener at this one, now that it has its port.
+    /// Returns the advertised address for a listener on this address. Port 0 is replaced by `bound_port`.
     pub(super) fn advertised(&self, advertise: Option<&Self>, bound_port: u16) -> Self {
         let address = advertise.unwrap_or(self);
         Self { host: address.host.clone(), port: if address.port == 0 { bound_port } else { address.port } }

@@ -1,4 +1,4 @@
-//! Translates `java.util.regex` syntax, which Kafka's principal mapping rules use, to that of `fancy_regex`.
+//! Translates `java.util.regex` patterns, which Kafka's principal mapping rules use, to `fancy_regex` syntax.
 
 use std::fmt::Write as _;
 use std::str::Chars;
@@ -11,7 +11,7 @@ const POSIX: [&str; 13] = [
 const HORIZONTAL_SPACE: &str = r" \t\x{a0}\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}";
 const VERTICAL_SPACE: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
 
-/// What a backslash and the characters after it stand for.
+/// A parsed escape sequence.
 enum Escape {
     Literal(char),
     /// The text between `\Q` and `\E`.
@@ -21,10 +21,10 @@ enum Escape {
     Other(String),
 }
 
-/// Returns the equivalent pattern. The error names the construct that has no equivalent.
+/// Translates a Java pattern to `fancy_regex` syntax. The error names any construct that has no equivalent.
 pub(super) fn translate(java: &str) -> Result<String, String> {
     let (mut out, mut rest) = (String::new(), java.chars());
-    // The flags now, and those outside each open group.
+    // `flags` holds the current flags, and `outer` holds the flags to restore when each open group closes.
     let (mut flags, mut outer) = (Flags::default(), Vec::new());
     while let Some(next) = rest.next() {
         let mut atom = String::new();
@@ -58,7 +58,7 @@ pub(super) fn translate(java: &str) -> Result<String, String> {
     Ok(out)
 }
 
-/// The flags that Java reads differently: its `(?i)` folds only ASCII letters, unless `(?u)` is set too.
+/// The flags whose meaning differs in Java, where `(?i)` folds only ASCII letters unless `(?u)` is also set.
 #[derive(Clone, Copy, Default)]
 struct Flags {
     ignores_case: bool,
@@ -66,7 +66,7 @@ struct Flags {
 }
 
 impl Flags {
-    /// Copies a group's name or flags. Returns whether the group consists of flags only, and so has ended.
+    /// Translates the name or flags at the start of a group. Returns `true` for a flags-only group such as `(?i)`, which is then already closed.
     fn read_group_start(&mut self, rest: &mut Chars<'_>, out: &mut String) -> Result<bool, String> {
         if !skip(rest, "?") {
             return Ok(false);
@@ -116,10 +116,10 @@ impl Flags {
 }
 
 fn literal(c: char, out: &mut String) {
-    write!(out, "\\x{{{:x}}}", u32::from(c)).expect("a string accepts all text");
+    write!(out, "\\x{{{:x}}}", u32::from(c)).expect("writing to a String cannot fail");
 }
 
-/// Translates a character class, whose opening bracket was read.
+/// Translates a character class. The opening bracket has already been consumed.
 fn class(rest: &mut Chars<'_>, out: &mut String, depth: usize) -> Result<(), String> {
     const DEPTH_MAX: usize = 16;
     if depth > DEPTH_MAX {
@@ -130,7 +130,7 @@ fn class(rest: &mut Chars<'_>, out: &mut String, depth: usize) -> Result<(), Str
         out.push('^');
     }
 
-    // A hyphen makes a range only between two single characters; anywhere else it is literal, as in `[\w-.]`.
+    // A hyphen forms a range only between two single characters. Anywhere else it is a literal, as in `[\w-.]`.
     let (mut is_first, mut may_begin_range, mut is_in_range) = (true, false, false);
     loop {
         let item = match rest.next().ok_or("a character class `[` is not closed")? {
@@ -140,7 +140,7 @@ fn class(rest: &mut Chars<'_>, out: &mut String, depth: usize) -> Result<(), Str
                 (may_begin_range, is_in_range) = (false, true);
                 continue;
             }
-            // Java reads `[:alpha:]` as six characters, which no one means.
+            // Treat `[:alpha:]` as a POSIX class. Java would read it as a set of literal characters, which is never what the user intends.
             '[' if is_posix_class(rest.as_str()) => Escape::Class(format!("[{}]", until(rest, "]"))),
             '[' => class(rest, out, depth + 1).map(|()| Escape::Class(String::new()))?,
             '&' if skip(rest, "&") => Escape::Class("&&".to_owned()),
@@ -218,7 +218,7 @@ fn skip(rest: &mut Chars<'_>, prefix: &str) -> bool {
     rest.as_str().strip_prefix(prefix).map(|after| *rest = after.chars()).is_some()
 }
 
-/// Reads up to and including `end`, or to the end of the pattern.
+/// Consumes input through the next `end`, or to the end of the pattern, and returns the text before `end`.
 fn until(rest: &mut Chars<'_>, end: &str) -> String {
     let (text, after) = rest.as_str().split_once(end).unwrap_or((rest.as_str(), ""));
     *rest = after.chars();

@@ -1,28 +1,29 @@
-//! Reads values with what users, editors and other programs leave around them: quotes, spaces, prefixes, UTF-16.
+//! Lenient parsing of user input. Tolerates stray quotes, whitespace, URL schemes and UTF-16 encoding.
 //!
-//! If only one thing can be meant, the value is read like its clean form; otherwise the error names the cause.
+//! An unambiguous value is parsed as if it had been written in its canonical form. For any other value, the error names the cause.
 
 use super::host_port::HostPort;
 
-/// Schemes that Kafka's files and other programs put before an address without TLS.
+/// The URL schemes that Kafka and other programs put in front of a plaintext address.
 const PLAIN_SCHEMES: [&str; 4] = ["PLAINTEXT", "tcp", "kafka", "http"];
-/// Schemes that ask for TLS or a login, which an address alone does not turn on.
+/// The URL schemes that imply TLS or SASL. They are rejected, because an address alone cannot enable either.
 const SECURE_SCHEMES: [&str; 6] = ["SSL", "SASL_SSL", "SASL_PLAINTEXT", "https", "tls", "ssl"];
 
 const QUOTES: [char; 10] =
     ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{ab}', '\u{bb}'];
 
-/// Splits a list at commas, semicolons and spaces, with or without brackets around it and quotes around its parts.
+/// Splits a list on commas, semicolons and whitespace. Brackets around the list and quotes around its items are optional.
 ///
-/// A comma at the end is fine; a part that is missing between two is empty. For values without these characters.
+/// A trailing comma is ignored, and two consecutive commas produce an empty item. Use this only for items that cannot contain the separators.
 #[must_use]
 pub fn list(text: &str) -> Vec<&str> {
     let is_comma = |c: char| c == ',' || c == ';';
     let text = unquoted(text);
-    // `[::1]` is an address, `["a", "b"]` a list.
+    // Strip brackets only around quoted items: `["a", "b"]` is a list, but `[::1]` is an IPv6 address.
     let is_quoted = |inner: &&str| inner.trim_start().starts_with(['"', '\'']);
     let inner = text.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).filter(is_quoted);
     let text = inner.unwrap_or(text).trim_end_matches(|c| is_blank(c) || is_comma(c));
+
     let mut parts = Vec::new();
     for part in text.split(is_comma).filter(|_| !text.is_empty()) {
         let some = parts.len();
@@ -34,7 +35,7 @@ pub fn list(text: &str) -> Vec<&str> {
     parts
 }
 
-/// The text without spaces and quotes around it.
+/// Strips surrounding whitespace and quotes.
 #[must_use]
 pub fn unquoted(text: &str) -> &str {
     text.trim_matches(|c: char| is_blank(c) || QUOTES.contains(&c))
@@ -44,32 +45,32 @@ fn is_blank(c: char) -> bool {
     c.is_whitespace() || is_invisible(c)
 }
 
-/// Whether a character is an invisible one that copied text may contain: a joiner, or a mark of the writing direction.
+/// Returns whether `c` is an invisible character that often appears in pasted text, such as a zero-width joiner or a direction mark.
 fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// Whether a character is a dash that word processors put for a hyphen.
+/// Returns whether `c` is one of the Unicode dashes that word processors substitute for a hyphen.
 #[must_use]
 pub fn is_dash(c: char) -> bool {
     matches!(c, '\u{2010}'..='\u{2015}' | '\u{2212}')
 }
 
-/// Returns the text [`unquoted`], with a hyphen for every dash.
+/// Applies [`unquoted`] and replaces every Unicode dash with an ASCII hyphen.
 #[must_use]
 pub fn normalize_dashes(text: &str) -> String {
     unquoted(text).replace(is_dash, "-")
 }
 
-/// Reads a whole number from `min` to `max`; `_` may stand between its digits, as in TOML.
+/// Parses an integer from `min` to `max`, inclusive. As in TOML, digits may be separated by `_`.
 ///
 /// # Errors
-/// What the value must be, and why it is not, if there is more to say.
+/// Returns a description of the valid range, and a hint if the text mixes digits with other characters.
 pub fn number<T>(text: &str, min: T, max: T) -> Result<T, (String, Option<&'static str>)>
 where
     T: Copy + TryFrom<i128> + TryInto<i128>,
 {
-    const UNIT: &str = "write it in digits alone, without a unit or anything between them";
+    const UNIT: &str = "use digits only, without a unit or separators";
     let digits = normalize_dashes(text).replace('_', "");
     let number = digits.parse::<i128>().ok();
     let has = |is_digit: bool| digits.contains(|c: char| c.is_ascii_digit() == is_digit);
@@ -77,10 +78,10 @@ where
     within(number, min, max).map_err(|wanted| (wanted, is_odd.then_some(UNIT)))
 }
 
-/// Returns the number if it is within these limits.
+/// Returns the number if it is between `min` and `max`, inclusive.
 ///
 /// # Errors
-/// What it must be.
+/// Returns a description of the valid range.
 pub(super) fn within<T>(number: Option<i128>, min: T, max: T) -> Result<T, String>
 where
     T: Copy + TryFrom<i128> + TryInto<i128>,
@@ -91,10 +92,10 @@ where
     number.and_then(|number| T::try_from(number).ok()).ok_or_else(|| format!("an integer from {low} to {high}"))
 }
 
-/// Strips the scheme and the slashes that other clients' files put around an address.
+/// Strips a URL scheme such as `PLAINTEXT://` and any trailing slashes from an address.
 ///
 /// # Errors
-/// Why the scheme cannot be used: a sentence about the text.
+/// Fails if the scheme is unknown, or implies TLS or SASL.
 pub fn strip_scheme(text: &str) -> Result<&str, String> {
     let text = unquoted(text);
     let Some((scheme, rest)) = text.split_once("://") else { return Ok(text.trim_end_matches('/')) };
@@ -103,49 +104,49 @@ pub fn strip_scheme(text: &str) -> Result<&str, String> {
         return Ok(rest.trim_end_matches('/'));
     }
     Err(match SECURE_SCHEMES.iter().any(|name| is(name)) {
-        true => format!("{scheme}:// asks for TLS or a login, which are set apart from the address: write {rest}"),
-        false => format!("{scheme}:// stands for nothing here: write {rest}"),
+        true => format!("{scheme}:// implies TLS or SASL, which are configured separately from the address: write {rest}"),
+        false => format!("{scheme}:// is not a supported scheme: write {rest}"),
     })
 }
 
-/// Reads a host and a port, with what users type around them.
+/// Parses a `host:port` address, ignoring surrounding quotes, whitespace and a plaintext URL scheme.
 ///
 /// # Errors
-/// Why this is no address, if there is more to say.
+/// Fails if the text is not an address. The error contains a specific cause when one is known.
 pub fn address(text: &str) -> Result<HostPort, Option<String>> {
     let bare = strip_scheme(text).map_err(Some)?;
     HostPort::parse(bare).ok_or_else(|| match bare {
-        list if list.contains([',', ';']) => Some("one address is wanted, and no list".to_owned()),
+        list if list.contains([',', ';']) => Some("expected one address, not a list".to_owned()),
         port if port.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok()) => {
-            Some(format!("it has no host; 0.0.0.0{port} stands for every interface"))
+            Some(format!("the host is missing; use 0.0.0.0{port} for all interfaces"))
         }
         bare if bare.matches(':').count() > 1 && !bare.starts_with('[') => {
-            Some("an IPv6 address stands in brackets, like [::1]:9092".to_owned())
+            Some("an IPv6 address must be in brackets, like [::1]:9092".to_owned())
         }
         _ => None,
     })
 }
 
-/// Why a file is no text, and in which line.
+/// An error for a file that cannot be decoded as text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {what}")]
 pub struct NotText {
-    /// From 1.
+    /// The 1-based line number of the error.
     pub line: usize,
-    /// What is wrong.
+    /// A description of the problem.
     pub what: String,
 }
 
-/// Reads a file's text as editors save it: UTF-8, or UTF-16 with its mark, with any line ends.
+/// Decodes a text file in UTF-8, or in UTF-16 with a byte order mark. Accepts LF, CRLF and CR line endings.
 ///
 /// # Errors
-/// If the text has another encoding. Which one cannot be told from its bytes.
+/// Fails for any other encoding, because it cannot be identified reliably from the bytes.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (units, rest) = bytes.as_chunks::<2>();
         let text: Option<String> = char::decode_utf16(units.iter().map(|two| unit(*two))).map(Result::ok).collect();
         text.filter(|_| rest.is_empty())
-            .ok_or_else(|| NotText { line: 1, what: "broken UTF-16: save it as UTF-8".into() })
+            .ok_or_else(|| NotText { line: 1, what: "invalid UTF-16: save it as UTF-8".into() })
     };
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
@@ -154,7 +155,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
         _ => match bytes.iter().position(|byte| *byte == 0) {
             None => utf_8(bytes)?.to_owned(),
             Some(at) => {
-                let what = "a byte that is 0, as in UTF-16 without its mark: save it as UTF-8".into();
+                let what = "found a NUL byte, which suggests UTF-16 without a byte order mark: save it as UTF-8".into();
                 return Err(NotText { line: line_of(bytes, at), what });
             }
         },
@@ -175,13 +176,13 @@ fn line_of(bytes: &[u8], at: usize) -> usize {
     bytes[..at].iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
-/// Describes the first character that only looks like one of ASCII: its column, its name, and what to type instead.
+/// Describes the first character in `line` that is easily mistaken for ASCII, giving its column, its name and the character to type instead.
 #[must_use]
 pub fn describe_confusable(line: &str) -> Option<String> {
     let names = |c: char| match c {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => Some(("a no-break space", "a space".to_owned())),
         '\u{2000}'..='\u{2006}' | '\u{2008}'..='\u{200a}' | '\u{3000}' => {
-            Some(("a space of another width", "a space".to_owned()))
+            Some(("a non-standard space", "a space".to_owned()))
         }
         '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{ab}' | '\u{bb}' => Some(("a typographic quote", "\"".to_owned())),
         '\u{2018}' | '\u{2019}' => Some(("a typographic apostrophe", "'".to_owned())),
@@ -218,7 +219,7 @@ mod tests {
         }
         assert_eq!(list("[::1]"), ["[::1]"]);
         assert_eq!(list("[::1]:1,[::2]"), ["[::1]:1", "[::2]"]);
-        assert_eq!(list("a:1, ,b:2"), ["a:1", "", "b:2"], "one is missing");
+        assert_eq!(list("a:1, ,b:2"), ["a:1", "", "b:2"], "a missing item is empty");
         assert!(list(" ,").is_empty());
     }
 
@@ -234,9 +235,9 @@ mod tests {
             assert_eq!(address(typed).unwrap(), clean, "{typed}");
         }
         for (typed, cause) in [
-            ("SASL_SSL://broker-1:9092", "TLS or a login"),
+            ("SASL_SSL://broker-1:9092", "TLS or SASL"),
             ("EXTERNAL://broker-1:9092", "write broker-1:9092"),
-            ("PLAINTEXT://:9092", "0.0.0.0:9092 stands for every interface"),
+            ("PLAINTEXT://:9092", "use 0.0.0.0:9092 for all interfaces"),
         ] {
             let said = address(typed).unwrap_err().unwrap();
             assert!(said.contains(cause), "{said}");
@@ -260,7 +261,7 @@ mod tests {
         }
         let latin = decode(b"a = 1\n# f\xfcr\n").unwrap_err().to_string();
         assert_eq!(latin, "line 2: byte 0xFC is not UTF-8, but perhaps Latin-1: save it as UTF-8");
-        assert!(decode(&little[2..]).unwrap_err().what.contains("UTF-16 without its mark"));
-        assert!(decode(&little[..little.len() - 1]).unwrap_err().what.contains("broken UTF-16"));
+        assert!(decode(&little[2..]).unwrap_err().what.contains("UTF-16 without a byte order mark"));
+        assert!(decode(&little[..little.len() - 1]).unwrap_err().what.contains("invalid UTF-16"));
     }
 }

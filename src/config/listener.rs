@@ -1,10 +1,10 @@
-//! One listener for Kafka clients: `[[kafka.listener]]`.
+//! The configuration of one client listener (`[[kafka.listener]]`).
 
 use super::host_port::HostPort;
 use super::security::CertificateFiles;
 use super::value::RawValue;
 
-/// The name of the tables, and their keys.
+/// The full name of the TOML array of listener tables.
 pub(super) const KEY: &str = "kafka.listener";
 pub(super) const KEYS: [&str; 8] =
     ["name", "listen", "advertise", "protocol", "client_certificates", "cert", "key", "ca"];
@@ -12,33 +12,33 @@ pub(super) const KEYS: [&str; 8] =
 /// A listener for Kafka clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Its name. Clients are told of the other brokers' listeners that have the same.
+    /// The listener name. Clients of this listener receive the addresses of the listeners with the same name on other brokers.
     pub name: String,
-    /// Where to listen; port 0 takes a free one.
+    /// The address to listen on. Port 0 picks a free port.
     pub listen: HostPort,
-    /// The address that clients are told, if it is another. Port 0 stands for the port listened on.
+    /// The advertised address, if it differs from `listen`. Port 0 means the bound port.
     pub advertise: Option<HostPort>,
-    /// What clients speak.
+    /// The security protocol.
     pub protocol: Protocol,
-    /// Whether they show certificates.
+    /// Whether clients must present a TLS certificate.
     pub client_certificates: ClientCertificates,
 }
 
 /// Kafka's `security.protocol`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// Neither TLS nor a login.
+    /// No encryption and no authentication.
     Plaintext,
-    /// TLS.
+    /// TLS without SASL.
     Ssl,
-    /// A login.
+    /// SASL authentication without encryption.
     SaslPlaintext,
-    /// A login within TLS.
+    /// SASL authentication over TLS.
     SaslSsl,
 }
 
 impl Protocol {
-    /// Every value with its name in Kafka.
+    /// All protocols with their Kafka names.
     pub const WORDS: &'static [(&'static str, Self)] = &[
         ("PLAINTEXT", Self::Plaintext),
         ("SSL", Self::Ssl),
@@ -46,19 +46,19 @@ impl Protocol {
         ("SASL_SSL", Self::SaslSsl),
     ];
 
-    /// Its name in Kafka.
+    /// Returns the Kafka name of the protocol, such as `SASL_SSL`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         Self::WORDS[self as usize].0
     }
 
-    /// Whether connections are encrypted.
+    /// Returns whether connections are encrypted with TLS.
     #[must_use]
     pub const fn has_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients sign in by SASL.
+    /// Returns whether clients authenticate with SASL.
     #[must_use]
     pub const fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
@@ -68,28 +68,28 @@ impl Protocol {
 /// Kafka's `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCertificates {
-    /// Clients are not asked for one.
+    /// No client certificate is requested.
     None,
-    /// A client may show one, which must then be valid.
+    /// A client certificate is optional, but must be valid if presented.
     Wanted,
-    /// Each client must show one.
+    /// Every client must present a valid certificate.
     Required,
 }
 
 impl ClientCertificates {
-    /// Every value with its words; `requested` is Kafka's.
+    /// The accepted configuration values. `requested` is Kafka's name for `wanted`.
     pub const WORDS: &'static [(&'static str, Self)] =
         &[("none", Self::None), ("wanted", Self::Wanted), ("requested", Self::Wanted), ("required", Self::Required)];
 }
 
 impl Listener {
-    /// The address that clients are told, now that the listener has its port.
+    /// Returns the advertised address, given the port that the listener is bound to.
     #[must_use]
     pub fn advertised(&self, bound_port: u16) -> HostPort {
         self.listen.advertised(self.advertise.as_ref(), bound_port)
     }
 
-    /// Whether every client has to prove who it is.
+    /// Returns whether every client must authenticate, with SASL or a certificate.
     #[must_use]
     pub fn authenticates(&self) -> bool {
         self.protocol.has_sasl() || self.client_certificates == ClientCertificates::Required
@@ -115,7 +115,7 @@ impl Listener {
         Ok(())
     }
 
-    /// Calls the listener by its protocol, unless it has a name.
+    /// Defaults the listener name to the name of its protocol.
     pub(super) fn named(mut self) -> Self {
         if self.name.is_empty() {
             self.name = self.protocol.name().to_owned();

@@ -1,4 +1,4 @@
-//! Loads a configuration, and checks what fits together.
+//! Loads the configuration and validates combinations of keys.
 
 use super::host_port::HostPort;
 use super::listener::{self, ClientCertificates, Listener};
@@ -7,24 +7,25 @@ use super::read::{self, Sources};
 use super::security::{CertificateFiles, PeerTls};
 use super::{Config, Kafka};
 
-/// The key that has no default if `cluster.seeds` is set.
+/// The broker id key, which must be set explicitly if `cluster.seeds` is set.
 const BROKER_ID: &str = "broker.id";
-const NO_CERTIFICATE: &str = "set tls.dir, or tls.cert and tls.key (`ottla cluster certs` makes them)";
+const NO_CERTIFICATE: &str = "set tls.dir, or tls.cert and tls.key (`ottla cluster certs` creates them)";
 
 impl Config {
-    /// Reads a configuration: defaults, then the file, then the environment, then the flags, then checks it as a whole.
+    /// Loads and validates a configuration. Flags override the environment, which overrides the file, which overrides the defaults.
     ///
     /// # Errors
-    /// Every problem found, in the order file, environment, flags, and then what does not fit together.
+    /// Returns all problems found in the file, the environment and the flags, in that order. If the individual values are valid, returns any conflicts between keys instead.
     pub fn load(sources: &Sources<'_>) -> Result<Self, Problems> {
         let mut config = Self::default();
         let (origins, mut problems) = read::read(sources, &mut config);
         if problems.is_empty() {
             if !config.cluster.seeds.is_empty() && !origins.contains_key(BROKER_ID) {
-                let what = "must be set, and be another one on each broker, since cluster.seeds is set".to_owned();
+                let what = "must be set to a unique value on each broker when cluster.seeds is set".to_owned();
                 problems.push(Problem { origin: Origin::Default, key: BROKER_ID.into(), what, suggestion: None });
             }
-            // A file that lists its listeners does not get an open one besides.
+
+            // If `[kafka]` contains only `[[kafka.listener]]` tables, the first one replaces the default unauthenticated listener.
             let has_only_list = origins.keys().filter(|key| key.starts_with("kafka.")).eq([listener::KEY]);
             if has_only_list && !config.kafka.listeners.is_empty() {
                 let mut listeners = std::mem::take(&mut config.kafka.listeners);
@@ -33,6 +34,7 @@ impl Config {
                 config.kafka =
                     Kafka { listen, advertise, protocol, client_certificates, name, listeners, ..config.kafka };
             }
+
             let found = [config.validate(), config.validate_listeners(), config.validate_security()];
             problems.extend(found.into_iter().flatten().map(|(key, what)| {
                 let key = if has_only_list && key.starts_with("kafka.") { listener::KEY } else { key };
@@ -43,7 +45,7 @@ impl Config {
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
     }
 
-    /// Whether brokers speak TLS with each other.
+    /// Returns the effective TLS mode for inter-broker connections.
     #[must_use]
     pub fn peer_tls(&self) -> PeerTls {
         match self.cluster.tls {
@@ -61,11 +63,12 @@ impl Config {
             let certificate = &self.kafka.certificate_of(it);
             let mut refuse = |key, what: String| found.push((if at == 0 { key } else { listener::KEY }, what));
             if at > 0 && advertise.as_ref().unwrap_or(listen).is_unspecified() {
-                refuse(listener::KEY, format!("{name} needs an advertise: the address that clients reach it by"));
+                refuse(listener::KEY, format!("{name} needs an advertised address: set advertise to an address that clients can reach"));
             }
             if all[..at].iter().any(|other| other.name == *name) {
-                refuse(listener::KEY, format!("two listeners are called {name}: give one another name"));
+                refuse(listener::KEY, format!("two listeners are called {name}: rename one of them"));
             }
+
             let files = self.tls.files_of(certificate);
             if certificate.cert.is_some() != certificate.key.is_some() {
                 refuse("kafka.cert", format!("{name} needs both cert and key, or neither"));
@@ -79,10 +82,10 @@ impl Config {
             match client_certificates {
                 ClientCertificates::None => {}
                 _ if !protocol.has_tls() => {
-                    refuse("kafka.client_certificates", format!("{name} has no TLS, so clients show no certificates"));
+                    refuse("kafka.client_certificates", format!("{name} has no TLS, so clients cannot present certificates"));
                 }
                 _ if files.ca.is_none() => {
-                    refuse("kafka.client_certificates", format!("{name} needs tls.ca to check clients' certificates"));
+                    refuse("kafka.client_certificates", format!("{name} needs tls.ca to verify client certificates"));
                 }
                 _ => {}
             }
@@ -110,22 +113,22 @@ impl Config {
             (
                 oauth.jwks.is_some() && (oauth.issuer.is_none() || oauth.audience.is_empty()),
                 "oauth.jwks",
-                "needs oauth.issuer and oauth.audience: without them, a token for any other service would do",
+                "needs oauth.issuer and oauth.audience: without them, tokens issued for any other service would be accepted",
             ),
-            (self.audit.file.is_some() && self.audit.topic.is_some(), "audit.topic", "cannot be set beside audit.file"),
+            (self.audit.file.is_some() && self.audit.topic.is_some(), "audit.topic", "cannot be set together with audit.file"),
         ];
         rules.into_iter().filter(|(is_broken, ..)| *is_broken).map(|(_, key, what)| (key, what.to_owned())).collect()
     }
 
-    /// Finds values that are valid alone and do not fit together. Returns for each the key to blame and a sentence.
+    /// Finds values that are valid on their own but conflict with each other. Returns the offending key and a message for each conflict.
     fn validate(&self) -> Vec<(&'static str, String)> {
         let mut found = Vec::new();
         if self.kafka.listen.is_unspecified() && self.kafka.advertise.is_none() {
             found.push((
                 "kafka.listen",
                 format!(
-                    "{} listens on every interface, so clients cannot be told where to connect; set kafka.advertise to the \
-                     address that they reach this broker by, like advertise = \"broker-1.example.com:{}\"",
+                    "{} listens on every interface and cannot be advertised to clients; set kafka.advertise to an \
+                     address that clients can reach, like advertise = \"broker-1.example.com:{}\"",
                     self.kafka.listen, self.kafka.listen.port
                 ),
             ));
@@ -133,12 +136,13 @@ impl Config {
         if self.kafka.advertise.as_ref().is_some_and(HostPort::is_unspecified) {
             found.push(("kafka.advertise", "clients cannot connect to an unspecified address".into()));
         }
+
         if !self.cluster.seeds.is_empty() && self.cluster.listen.is_unspecified() && self.cluster.advertise.is_none() {
             found.push((
                 "cluster.listen",
                 format!(
-                    "{} listens on every interface, so the other brokers cannot be told where this one is; set cluster.advertise to the \
-                     address that they reach it by, like advertise = \"broker-1.example.com:{}\"",
+                    "{} listens on every interface and cannot be advertised to other brokers; set cluster.advertise to \
+                     an address that they can reach, like advertise = \"broker-1.example.com:{}\"",
                     self.cluster.listen, self.cluster.listen.port
                 ),
             ));
@@ -153,6 +157,7 @@ impl Config {
             found.push(("cluster.seeds", format!("{seed} has no port")));
         }
         found.extend(self.shared_addresses());
+
         if self.groups.session_timeout_max_ms < self.groups.session_timeout_min_ms {
             found.push((
                 "groups.session_timeout_max_ms",
@@ -167,16 +172,17 @@ impl Config {
             found.push((
                 "groups.consumer_heartbeat_interval_ms",
                 format!(
-                    "{heartbeat_ms} is not less than groups.consumer_session_timeout_ms, {}: members would be taken for dead",
+                    "{heartbeat_ms} is not less than groups.consumer_session_timeout_ms, {}: sessions would expire between heartbeats",
                     self.groups.consumer_session_timeout_ms
                 ),
             ));
         }
+
         if self.limits.in_flight_bytes < u64::from(self.limits.request_bytes) {
             found.push((
                 "limits.in_flight_bytes",
                 format!(
-                    "{} is less than limits.request_bytes, {}: the longest request could never be read",
+                    "{} is less than limits.request_bytes, {}: a request of the maximum size could never be read",
                     self.limits.in_flight_bytes, self.limits.request_bytes
                 ),
             ));
@@ -184,7 +190,7 @@ impl Config {
         found
     }
 
-    /// Finds listeners that have the address of another one.
+    /// Finds listeners that are configured with the same address.
     fn shared_addresses(&self) -> Vec<(&'static str, String)> {
         let cluster = (!self.cluster.seeds.is_empty()).then_some(&self.cluster.listen);
         let all = [
@@ -198,7 +204,7 @@ impl Config {
         for (at, (key, address)) in fixed.iter().enumerate() {
             let Some(address) = address else { continue };
             if let Some((other, _)) = fixed[..at].iter().find(|(_, taken)| *taken == Some(*address)) {
-                found.push((*key, format!("{address} is {other}'s address already")));
+                found.push((*key, format!("{address} is already used by {other}")));
             }
         }
         found

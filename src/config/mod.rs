@@ -1,10 +1,8 @@
-//! The configuration: a TOML file, overridden by the environment, and that by the flags of the command line.
+//! The broker configuration. Command-line flags override environment variables, which override the TOML file.
 //!
-//! File, environment and flags are all read through one table, `KEYS`: it says for each key which values it takes and
-//! where they are stored. All problems are reported at once, each with its place and a suggestion for misspelt names.
+//! All three sources are parsed through one table, `KEYS`, which defines the valid values of each key and the field that stores it. All problems are reported together, each with its location and, for a misspelled name, a suggestion.
 //!
-//! This module opens no file, reads no environment, and uses no other module but [`crate::ids`]. `config/ottla.toml`
-//! holds every key with its default (a test compares them).
+//! This module does not open files or read the process environment, and depends on no other module except [`crate::ids`]. `config/ottla.toml` lists every key with its default, and a test keeps that file in sync with the code.
 
 mod entries;
 mod environment;
@@ -34,92 +32,91 @@ use std::path::PathBuf;
 use crate::ids::BrokerId;
 use value::RawValue;
 
-/// Everything that an operator can set. See `config/ottla.toml` for each key's meaning.
+/// The complete broker configuration. `config/ottla.toml` documents each key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
-    /// This broker.
+    /// The broker's identity and storage settings.
     pub broker: Broker,
     /// The listeners for Kafka clients.
     pub kafka: Kafka,
-    /// The cluster that this broker belongs to.
+    /// Cluster membership and inter-broker settings.
     pub cluster: Cluster,
-    /// What a topic gets unless its own configs say otherwise.
+    /// The defaults for topics that do not override them.
     pub topics: Topics,
-    /// Consumer groups.
+    /// Consumer group settings.
     pub groups: Groups,
-    /// Transactions.
+    /// Transaction settings.
     pub transactions: Transactions,
-    /// What the cleaner of compacted topics may take.
+    /// Resource limits for the log cleaner.
     pub compaction: Compaction,
-    /// What clients may take from this broker.
+    /// Limits on connections, requests and background work.
     pub limits: Limits,
-    /// What the broker says on stderr.
+    /// The level and format of the diagnostic log on stderr.
     pub log: Log,
     /// The listener for `/metrics`, `/healthz` and `/readyz`.
     pub admin: Admin,
-    /// This broker's certificate.
+    /// The TLS certificates shared by all ports.
     pub tls: Tls,
-    /// How clients sign in, and which of them may do everything.
+    /// Client authentication and super users.
     pub security: Security,
-    /// Which tokens are accepted.
+    /// Validation of OAUTHBEARER tokens.
     pub oauth: Oauth,
-    /// Where it is written down who did what.
+    /// The audit log.
     pub audit: Audit,
 }
 
-/// `[broker]`
+/// The `[broker]` section: the broker's identity and storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
     /// The broker's id, unique in the cluster.
     pub id: BrokerId,
-    /// Where everything is stored. A relative path starts at the working directory.
+    /// The data directory. A relative path is resolved against the working directory.
     pub data_dir: PathBuf,
-    /// The rack or zone that the broker stands in, if any; clients see it.
+    /// The broker's rack or availability zone, if any. It is reported to clients.
     pub rack: Option<String>,
-    /// When an acknowledged record is safe, for topics that do not say it themselves.
+    /// The default durability for topics that do not set `ottla.durability`.
     pub durability: Durability,
-    /// How long the bytes that recovery or repair has set aside are kept.
+    /// How long to keep the files in which recovery and repair preserve removed bytes, in seconds.
     pub set_aside_seconds: u32,
 }
 
-/// When a write counts.
+/// The point at which a write is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Once it is synced to the device.
+    /// A write is acknowledged after it is synced to disk.
     Fsync,
-    /// Once it is in the page cache: a power cut may take what was acknowledged.
+    /// A write is acknowledged once it is in the page cache. A power failure can lose acknowledged writes.
     PageCache,
 }
 
 impl Durability {
-    /// Every value with the word that configs use for it.
+    /// All durability modes with their configuration values.
     pub const WORDS: &'static [(&'static str, Self)] = &[("fsync", Self::Fsync), ("page-cache", Self::PageCache)];
 }
 
-/// `[kafka]`
+/// The `[kafka]` section: the client listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kafka {
-    /// Where to listen; port 0 takes a free one.
+    /// The address of the primary listener. Port 0 picks a free port.
     pub listen: HostPort,
-    /// The address that clients are told to connect to, if it is not the one listened on. Port 0 stands for the port
-    /// listened on.
+    /// The advertised address of the primary listener, if it differs from `listen`. Port 0 means the bound port.
     pub advertise: Option<HostPort>,
-    /// What clients speak there.
+    /// The security protocol of the primary listener.
     pub protocol: Protocol,
-    /// Whether they show certificates there.
+    /// Whether clients of the primary listener must present a TLS certificate.
     pub client_certificates: ClientCertificates,
-    /// That listener's own certificate files.
+    /// The certificate files of the primary listener, which override `[tls]`.
     pub certificate: CertificateFiles,
-    /// That listener's name, if it is not its protocol. Only a `[[kafka.listener]]` that stands in for it has one.
+    /// The name of the primary listener, which defaults to its protocol. It is set only when a `[[kafka.listener]]` table becomes the primary listener.
     pub name: Option<String>,
-    /// Further listeners.
+    /// The additional listeners.
     pub listeners: Vec<Listener>,
-    /// The certificate files that `[[kafka.listener]]` tables name, by the listener's name.
+    /// The certificate files set in `[[kafka.listener]]` tables, keyed by listener name.
     pub listener_certificates: BTreeMap<String, CertificateFiles>,
 }
 
 impl Kafka {
-    /// The certificate files that a listener names itself.
+    /// Returns the certificate files set specifically for a listener, without the fallback to `[tls]`.
     #[must_use]
     pub fn certificate_of(&self, listener: &Listener) -> CertificateFiles {
         let is_first = self.listeners.iter().all(|other| other.name != listener.name);
@@ -127,7 +124,7 @@ impl Kafka {
         own.cloned().unwrap_or_default()
     }
 
-    /// All listeners, that of `listen` first.
+    /// Returns all listeners, starting with the primary one.
     #[must_use]
     pub fn all_listeners(&self) -> Vec<Listener> {
         let first = Listener {
@@ -140,171 +137,166 @@ impl Kafka {
         std::iter::once(first).chain(self.listeners.iter().cloned()).collect()
     }
 
-    /// The address that clients are told, now that the listener has its port.
+    /// Returns the advertised address of the primary listener, given the port that it is bound to.
     #[must_use]
     pub fn advertised(&self, bound_port: u16) -> HostPort {
         self.listen.advertised(self.advertise.as_ref(), bound_port)
     }
 }
 
-/// `[cluster]`
+/// The `[cluster]` section: membership and inter-broker settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
-    /// The cluster's name, for people; the cluster's id is drawn when it is founded.
+    /// The human-readable cluster name. The cluster id is generated separately, at bootstrap.
     pub name: String,
-    /// Where to listen for the other brokers, if there are seeds; port 0 takes a free one.
+    /// The address of the inter-broker port, which is opened only if `seeds` is set. Port 0 picks a free port.
     pub listen: HostPort,
-    /// The address that the other brokers are told, if it is not the one listened on. Port 0 stands for the port
-    /// listened on.
+    /// The address advertised to other brokers, if it differs from `listen`. Port 0 means the bound port.
     pub advertise: Option<HostPort>,
-    /// Cluster addresses of brokers to begin with, this one's among them or not. Empty: a single broker.
+    /// The inter-broker addresses used to bootstrap or join the cluster. The list may include this broker. If it is empty, the broker runs standalone.
     pub seeds: Vec<HostPort>,
-    /// Whether replicas are moved to brokers that hold less than others, a new one for instance.
+    /// Whether replicas are automatically reassigned to brokers that have fewer, such as a newly added broker.
     pub balance: bool,
-    /// How many bytes a second this broker sends to new replicas, over all of them; 0: as many as it can.
+    /// The maximum total rate at which this broker sends data to new replicas, in bytes per second. 0 means unlimited.
     pub move_bytes_per_second: u64,
-    /// The protocol of transactions that clients are told to use. Kafka's feature `transaction.version`.
+    /// The transaction protocol version advertised to clients, like Kafka's `transaction.version` feature.
     pub transaction_version: i16,
-    /// Whether brokers speak TLS with each other; `None`: they must if this one has a certificate.
+    /// The TLS mode for inter-broker connections. `None` requires TLS if this broker has a certificate.
     pub tls: Option<PeerTls>,
-    /// The name that the certificate of each broker is valid for, and that of no client.
+    /// The DNS name that identifies a broker certificate. Every broker certificate must be valid for it, and no client certificate may be.
     pub tls_name: String,
-    /// The inter-broker port's own certificate files.
+    /// The certificate files of the inter-broker port, which override `[tls]`.
     pub certificate: CertificateFiles,
 }
 
 impl Cluster {
-    /// The address that the other brokers are told, now that the listener has its port.
+    /// Returns the address advertised to other brokers, given the port that the listener is bound to.
     #[must_use]
     pub fn advertised(&self, bound_port: u16) -> HostPort {
         self.listen.advertised(self.advertise.as_ref(), bound_port)
     }
 }
 
-/// `[topics]`
+/// The `[topics]` section: the defaults for topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topics {
-    /// Whether asking for the metadata of a topic that does not exist creates it.
+    /// Whether a Metadata request for an unknown topic creates the topic.
     pub auto_create: bool,
-    /// Partitions of a topic created without a number.
+    /// The default number of partitions for a new topic.
     pub partitions: i32,
-    /// Replicas of a partition created without a number; `None` is the lower of 3 and the number of brokers.
+    /// The default replication factor. `None` means 3, or the number of brokers if there are fewer.
     pub replication_factor: Option<i16>,
-    /// How long records are kept, in milliseconds; `None` is for ever. Kafka's `retention.ms`.
+    /// How long records are retained, in milliseconds. `None` means forever. Kafka's `retention.ms`.
     pub retention_ms: Option<i64>,
-    /// How many bytes of a partition are kept; `None` is all. Kafka's `retention.bytes`.
+    /// The maximum number of bytes retained per partition. `None` means unlimited. Kafka's `retention.bytes`.
     pub retention_bytes: Option<i64>,
-    /// The size at which a new segment is begun. Kafka's `segment.bytes`.
+    /// The size in bytes at which a new segment is rolled. Kafka's `segment.bytes`.
     pub segment_bytes: i32,
 }
 
-/// `[groups]`
+/// The `[groups]` section: consumer group settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Groups {
-    /// How long the first members of an empty group wait for others, in milliseconds. Kafka's
-    /// `group.initial.rebalance.delay.ms`.
+    /// How long the first rebalance of an empty group waits for more members, in milliseconds. Kafka's `group.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay_ms: u32,
-    /// The shortest session that a member may ask for, in milliseconds. Kafka's `group.min.session.timeout.ms`.
+    /// The minimum session timeout that a member may request, in milliseconds. Kafka's `group.min.session.timeout.ms`.
     pub session_timeout_min_ms: i32,
-    /// The longest. Kafka's `group.max.session.timeout.ms`.
+    /// The maximum session timeout that a member may request, in milliseconds. Kafka's `group.max.session.timeout.ms`.
     pub session_timeout_max_ms: i32,
-    /// How long a member of the consumer protocol may be silent, in milliseconds. Kafka's
-    /// `group.consumer.session.timeout.ms`.
+    /// The session timeout for members that use the consumer protocol (KIP-848), in milliseconds. Kafka's `group.consumer.session.timeout.ms`.
     pub consumer_session_timeout_ms: u32,
-    /// How often such a member sends a heartbeat. Kafka's `group.consumer.heartbeat.interval.ms`.
+    /// The heartbeat interval for members that use the consumer protocol, in milliseconds. Kafka's `group.consumer.heartbeat.interval.ms`.
     pub consumer_heartbeat_interval_ms: i32,
-    /// The most members of a group. Kafka's `group.max.size`.
+    /// The maximum number of members in a group. Kafka's `group.max.size`.
     pub members: u32,
-    /// How long the offsets of a group without members are kept, in minutes. Kafka's `offsets.retention.minutes`.
+    /// How long the committed offsets of an empty group are retained, in minutes. Kafka's `offsets.retention.minutes`.
     pub offsets_retention_minutes: u32,
 }
 
-/// `[transactions]`
+/// The `[transactions]` section: transaction settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transactions {
-    /// The longest timeout that a producer may ask for, in milliseconds. Kafka's `transaction.max.timeout.ms`.
+    /// The maximum transaction timeout that a producer may request, in milliseconds. Kafka's `transaction.max.timeout.ms`.
     pub timeout_max_ms: i32,
-    /// Whether records of a V1 transaction are taken only if its coordinator knows their partition. Kafka's
-    /// `transaction.partition.verification.enable`.
+    /// Whether records of a version 1 transaction are accepted only after the coordinator confirms that the partition is part of the transaction. Kafka's `transaction.partition.verification.enable`.
     pub verify_partitions: bool,
 }
 
-/// `[compaction]`
+/// The `[compaction]` section: resource limits for the log cleaner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compaction {
-    /// Memory for the keys of one pass. Kafka's `log.cleaner.dedupe.buffer.size`.
+    /// The memory for the key map of one compaction pass, in bytes. Kafka's `log.cleaner.dedupe.buffer.size`.
     pub memory_bytes: u64,
-    /// Bytes read and written each second; 0: no such limit. Kafka's `log.cleaner.io.max.bytes.per.second`.
+    /// The maximum combined read and write rate of the cleaner, in bytes per second. 0 disables this limit. Kafka's `log.cleaner.io.max.bytes.per.second`.
     pub bytes_per_second: u64,
 }
 
-/// `[limits]`
+/// The `[limits]` section: limits on connections, requests and background work.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Client connections open at a time; one more is closed at once.
+    /// The maximum number of open client connections. Further connections are closed immediately.
     pub connections: u32,
-    /// The longest request frame.
+    /// The maximum size of a request, in bytes.
     pub request_bytes: u32,
-    /// Memory for requests that were read and not yet answered, over all connections. Above it one request more is read
-    /// at a time.
+    /// The memory budget for in-flight requests across all connections, in bytes. When it is exhausted, only one request at a time may exceed it.
     pub in_flight_bytes: u64,
-    /// Records in one fetch response, whatever the client asks for (but never less than one batch).
+    /// The maximum size of the records in one Fetch response, in bytes, regardless of the client's limit. A response may always contain one batch.
     pub fetch_bytes: u32,
-    /// Incremental fetch sessions kept (KIP-227).
+    /// The maximum number of cached incremental fetch sessions (KIP-227).
     pub fetch_sessions: u32,
-    /// After how many seconds a connection that sends nothing, or takes no reply, is closed.
+    /// The number of seconds after which a connection is closed if the client sends nothing or does not read its responses.
     pub idle_seconds: u32,
-    /// Within how many seconds a request must have arrived whole, from its first byte on.
+    /// The number of seconds within which a request must be fully received, measured from its first byte.
     pub frame_seconds: u32,
-    /// After how many seconds without a write an idempotent producer is forgotten.
+    /// The number of seconds without a write after which the state of an idempotent producer expires.
     pub producer_idle_seconds: u32,
-    /// Bytes of logs read in the background each second to find damage; 0: none.
+    /// The rate at which logs are read in the background to detect corruption, in bytes per second. 0 disables the scrub.
     pub scrub_bytes_per_second: u32,
 }
 
-/// `[log]`
+/// The `[log]` section: the diagnostic log on stderr.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// What is said: a level, or `target=level` pairs with commas.
+    /// The log filter: a level, or comma-separated `target=level` pairs.
     pub level: String,
-    /// In which form.
+    /// The format of log lines.
     pub format: LogFormat,
 }
 
-/// The form of a line on stderr.
+/// The format of log lines on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 impl LogFormat {
-    /// Every value with the word that the file uses for it.
+    /// All log formats with their configuration values.
     pub const WORDS: &'static [(&'static str, Self)] = &[("text", Self::Text), ("json", Self::Json)];
 }
 
-/// `[admin]`
+/// The `[admin]` section: the HTTP port for metrics, health checks and the console.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admin {
-    /// Where to listen; `None` does not.
+    /// The address to listen on. `None` disables the admin port.
     pub listen: Option<HostPort>,
-    /// Whether it speaks HTTPS, with this broker's certificate.
+    /// Whether the admin port uses HTTPS.
     pub tls: bool,
-    /// The admin port's own certificate files.
+    /// The certificate files of the admin port, which override `[tls]`.
     pub certificate: CertificateFiles,
-    /// The bearer token that `/metrics` asks for, if any.
+    /// The bearer token required for `/metrics`, if any.
     pub token: Option<Secret>,
     /// Whether the port serves the console.
     pub console: bool,
-    /// Further names under which browsers reach the console.
+    /// Additional host names under which browsers may access the console.
     pub hosts: Vec<String>,
-    /// The URL to which metrics are pushed by OTLP over HTTP, if any.
+    /// The URL to which metrics are pushed with OTLP over HTTP, if any.
     pub otlp: Option<String>,
-    /// How often they are pushed.
+    /// The interval between OTLP pushes, in seconds.
     pub otlp_seconds: u64,
-    /// The `Authorization` header of a push, if any.
+    /// The value of the `Authorization` header for OTLP pushes, if any.
     pub otlp_authorization: Option<Secret>,
 }
 
@@ -429,7 +421,7 @@ impl Default for Admin {
     }
 }
 
-/// One key: `section.name`, and how its value is read and stored. An error says what the value must be.
+/// The definition of the key `section.name`. `set` parses and stores a value, or returns an error that describes the valid values.
 struct Key {
     section: &'static str,
     name: &'static str,
@@ -444,17 +436,17 @@ const fn key(
     Key { section, name, set }
 }
 
-/// The most keys that an operator can be expected to know: those of an open broker, and those that close it.
+/// A cap on the number of keys, to keep the configuration manageable: 48 general keys and 33 security keys.
 const KEYS_MAX: usize = 48 + 33;
 const _: () = assert!(KEYS.len() <= KEYS_MAX);
 
-/// A frame's length is a signed integer of four bytes.
+/// The largest possible request frame, whose length field is a signed 32-bit integer.
 const FRAME_BYTES_MAX: u32 = i32::MAX.unsigned_abs();
-/// The largest request limit. A request may be a single batch, and brokers cannot send each other larger ones.
+/// The upper bound for `limits.request_bytes`. A request may consist of a single batch, and brokers cannot replicate larger batches.
 pub const REQUEST_BYTES_MAX: u32 = 127 << 20;
-/// The smallest request limit that lets a client's default batch (1 MiB) through, with room for its frame.
+/// The lower bound for `limits.request_bytes`: a client's default maximum batch (1 MiB) plus request overhead.
 const REQUEST_BYTES_MIN: u32 = (1 << 20) + (64 << 10);
-/// Kafka's own minimum for `segment.bytes`. Smaller segments would be all rolls and checkpoints.
+/// Kafka's minimum for `segment.bytes`. With smaller segments, rolls and checkpoints would dominate the work.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
 
 const KEYS: &[Key] = &[
@@ -559,10 +551,10 @@ const KEYS: &[Key] = &[
     key("audit", "sample", |c, v| v.number(0, 1_000_000_000).map(|n| c.audit.sample = n)),
 ];
 
-/// As in Kafka, 0 is refused: a user who types it means "without limit", but each record would be deleted at once.
+/// Converts `retention_ms`, where -1 means forever. As in Kafka, 0 is rejected: users expect it to mean "unlimited", but it would delete every record immediately.
 fn parse_retention_ms(ms: i64) -> Result<Option<i64>, String> {
     match ms {
-        0 => Err("must be -1 (for ever) or at least 1, not 0: everything would be deleted at once".to_owned()),
+        0 => Err("must be -1 (forever) or at least 1, not 0: everything would be deleted at once".to_owned()),
         ms => Ok((ms > 0).then_some(ms)),
     }
 }

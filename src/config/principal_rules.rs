@@ -1,13 +1,13 @@
-//! Kafka's `ssl.principal.mapping.rules`: from the subject of a certificate to a user's name.
+//! Implements Kafka's `ssl.principal.mapping.rules`, which map a certificate subject to a user name.
 
 use regex::Regex;
 
 use super::java_regex;
 
-/// One rule with the comma behind it. A backslash takes the next character along.
+/// Matches one rule and its trailing comma. A backslash escapes the next character.
 const RULE: &str = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)";
 
-/// Rules, of which the first that fits a subject counts.
+/// An ordered list of principal mapping rules. The first rule that matches a subject is applied.
 #[derive(Clone, Debug)]
 pub struct PrincipalRules {
     text: String,
@@ -16,7 +16,7 @@ pub struct PrincipalRules {
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The whole subject is the name.
+    /// Uses the full subject as the user name.
     Default,
     Replace {
         pattern: fancy_regex::Regex,
@@ -40,19 +40,19 @@ impl PartialEq for PrincipalRules {
 impl Eq for PrincipalRules {}
 
 impl PrincipalRules {
-    /// Reads rules like `RULE:^CN=([^,]+).*$/$1/L,DEFAULT`.
+    /// Parses a comma-separated list of rules, such as `RULE:^CN=([^,]+).*$/$1/L,DEFAULT`.
     ///
     /// # Errors
-    /// Which rule is wrong. Kafka passes over those.
+    /// Fails on the first invalid rule and names it. Kafka silently skips invalid rules instead.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (form, mut rest, mut rules) = (Regex::new(RULE).expect("it is valid"), text, Vec::new());
+        let (form, mut rest, mut rules) = (Regex::new(RULE).expect("RULE is a valid regex"), text, Vec::new());
         while !rest.trim().is_empty() {
-            let wrong = || format!("must be DEFAULT or RULE:pattern/replacement/, with commas, not `{}`", rest.trim());
+            let wrong = || format!("must be DEFAULT or RULE:pattern/replacement/, separated by commas, not `{}`", rest.trim());
             let found = form.captures(rest).ok_or_else(wrong)?;
             rules.push(match found.get(1).map(|pattern| pattern.as_str()) {
                 None => Rule::Default,
                 Some(pattern) => Rule::Replace {
-                    pattern: compile(pattern).map_err(|why| format!("`{pattern}` is no regular expression: {why}"))?,
+                    pattern: compile(pattern).map_err(|why| format!("`{pattern}` is not a valid regular expression: {why}"))?,
                     with: found[2].to_owned(),
                     case: match &found[3] {
                         "L" => str::to_lowercase,
@@ -69,12 +69,12 @@ impl PrincipalRules {
         Ok(Self { text: text.to_owned(), rules })
     }
 
-    /// The user's name for a subject; `None` if no rule fits.
+    /// Returns the user name for a certificate subject, or `None` if no rule matches.
     #[must_use]
     pub fn name_of(&self, subject: &str) -> Option<String> {
         for rule in &self.rules {
             let Rule::Replace { pattern, with, case } = rule else { return Some(subject.to_owned()) };
-            // A subject that exceeds the backtracking limit gets no name, rather than that of a later rule.
+            // If matching exceeds the backtracking limit, return `None` instead of falling through to a later rule.
             if let Some(groups) = pattern.captures(subject).ok()? {
                 return Some(case(&expand(with, &groups)?));
             }
@@ -86,7 +86,7 @@ impl PrincipalRules {
 /// Compiles a pattern that must match the whole subject.
 fn compile(java: &str) -> Result<fancy_regex::Regex, String> {
     let pattern = java_regex::translate(java)?;
-    // First without the added group: `a)(b` would be valid inside it.
+    // Validate the bare pattern first, because an unbalanced pattern such as `a)(b` would become valid inside the wrapping group.
     let whole = fancy_regex::Regex::new(&pattern).and_then(|_| fancy_regex::Regex::new(&format!("^(?:{pattern})$")));
     whole.map_err(|error| match error.to_string() {
         text if text.contains("lookbehinds") => "a lookbehind of variable length is not supported".to_owned(),
@@ -94,7 +94,7 @@ fn compile(java: &str) -> Result<fancy_regex::Regex, String> {
     })
 }
 
-/// Splits the name of a group off what follows a `$`: `{name}`, or a bare name, which Java does not allow.
+/// Splits the text after a `$` into a capture group name and the rest. Accepts `{name}` and, unlike Java, a bare name.
 fn group_name(text: &str) -> Option<(&str, &str)> {
     if let Some(braced) = text.strip_prefix('{') {
         return braced.split_once('}');
@@ -103,7 +103,7 @@ fn group_name(text: &str) -> Option<(&str, &str)> {
     (end > 0 && !text.starts_with(|c: char| c.is_ascii_digit())).then(|| text.split_at(end))
 }
 
-/// A reference to a missing group would give all subjects the same name.
+/// Checks that every named group in the replacement exists in the pattern. A reference to a missing group would map all subjects to the same name.
 fn check_names(replacement: &str, pattern: &fancy_regex::Regex) -> Result<(), String> {
     let mut rest = replacement.chars();
     while let Some(next) = rest.next() {
@@ -120,7 +120,7 @@ fn check_names(replacement: &str, pattern: &fancy_regex::Regex) -> Result<(), St
     Ok(())
 }
 
-/// Expands a replacement as Java does. As in Kafka, `$n` without such a group is literal text.
+/// Expands a replacement string using Java's rules. As in Kafka, `$n` is literal text if there is no group `n`.
 fn expand(replacement: &str, groups: &fancy_regex::Captures<'_, str>) -> Option<String> {
     let (mut name, mut rest) = (String::new(), replacement.chars());
     while let Some(next) = rest.next() {

@@ -1,22 +1,22 @@
-//! The problems of a configuration: what is wrong, where, and what was probably meant.
+//! Configuration errors, each with its location and an optional spelling suggestion.
 
 use std::fmt;
 
-/// Where a value came from.
+/// The source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The value is the default.
     Default,
-    /// A line of the file.
+    /// The value comes from a line in the configuration file.
     File {
         /// The file's name, as the user gave it.
         name: String,
-        /// From 1.
+        /// The 1-based line number.
         line: usize,
     },
-    /// An environment variable, by name.
+    /// The value comes from the named environment variable.
     Env(String),
-    /// A flag, by name.
+    /// The value comes from the named command-line flag.
     Flag(&'static str),
 }
 
@@ -31,16 +31,16 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One thing that is wrong.
+/// A single configuration error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Where it stands.
+    /// The source of the offending value.
     pub origin: Origin,
-    /// The key in full, `section.name`; empty for a line that is no TOML.
+    /// The full key, `section.name`. Empty for a TOML syntax error.
     pub key: String,
-    /// What is wrong, as a sentence without its subject.
+    /// The error message, phrased to follow the key, such as "must be set".
     pub what: String,
-    /// What was probably meant, if something comes close.
+    /// A similar valid name, if there is one.
     pub suggestion: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Everything that is wrong; never empty. Prints one problem a line.
+/// A non-empty list of configuration errors, displayed one per line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Problems(pub Vec<Problem>);
 
@@ -72,9 +72,9 @@ impl fmt::Display for Problems {
     }
 }
 
-/// Returns the nearest candidate to `given`, if at most three of its letters, and a third of them, are wrong.
+/// Returns the candidate closest to `given`. The edit distance must be at most 3, and at most a third of the candidate's length, rounded up.
 pub(super) fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // A longer name is no misspelt key. The limit also bounds the work.
+    // A longer name cannot be a misspelled key. The limit also bounds the cost of computing the distance.
     const NAME_BYTES_MAX: usize = 64;
     if given.len() > NAME_BYTES_MAX {
         return None;
@@ -83,7 +83,7 @@ pub(super) fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a 
     candidates.into_iter().filter(near).min_by_key(|candidate| distance(given, candidate))
 }
 
-/// How many letters must be added, removed, changed or swapped with their neighbour to make one word of the other.
+/// Returns the case-insensitive edit distance, counting insertions, deletions, substitutions and swaps of adjacent characters.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.to_lowercase().chars().collect(), b.to_lowercase().chars().collect());
     let mut rows = vec![vec![0; b.len() + 1]; a.len() + 1];

@@ -1,4 +1,4 @@
-//! Reads the sources of a configuration through the table of keys: the file, then the environment, then the flags.
+//! Parses the configuration sources using the table of keys: first the file, then the environment, then the flags.
 
 use std::collections::BTreeMap;
 
@@ -11,32 +11,32 @@ use super::problem::{Origin, Problem, nearest};
 use super::value::RawValue;
 use super::{CertificateFiles, Config, KEYS, Key};
 
-/// Environment variables of this form set keys: `OTTLA_<SECTION>_<KEY>`.
+/// The prefix of the environment variables that set keys, which have the form `OTTLA_<SECTION>_<KEY>`.
 const ENV_PREFIX: &str = "OTTLA_";
 
-/// One flag that was given.
+/// A command-line flag that overrides a configuration key.
 #[derive(Clone, Debug)]
 pub struct Flag {
-    /// As the user typed it, like `--listen`.
+    /// The flag name, such as `--listen`.
     pub name: &'static str,
-    /// The key that it sets, like `kafka.listen`.
+    /// The key that the flag sets, such as `kafka.listen`.
     pub key: &'static str,
-    /// Its value.
+    /// The value given for the flag.
     pub value: String,
 }
 
-/// The sources of a configuration, weakest first.
+/// The sources of a configuration, in order of increasing precedence.
 #[derive(Clone, Debug, Default)]
 pub struct Sources<'a> {
-    /// The file's name, for messages, and its text.
+    /// The file name, used in error messages, and the file contents.
     pub file: Option<(&'a str, &'a str)>,
-    /// The whole environment; names without `OTTLA_<SECTION>_` are passed over. U+FFFD stands for what is not UTF-8.
+    /// All environment variables. Names that do not start with `OTTLA_<SECTION>_` are ignored. Invalid UTF-8 is represented by U+FFFD.
     pub env: Vec<(String, String)>,
-    /// The flags that were given.
+    /// The command-line flags.
     pub flags: Vec<Flag>,
 }
 
-/// Where each key was set.
+/// The source of each key that was set, by full key name.
 pub(super) type Origins = BTreeMap<String, Origin>;
 
 struct Reader<'a> {
@@ -45,7 +45,7 @@ struct Reader<'a> {
     problems: Vec<Problem>,
 }
 
-/// Sets in `config` what the sources say. Returns where each key was set, and what is wrong.
+/// Applies the sources to `config`. Returns the source of each key that was set, and the problems found.
 pub(super) fn read(sources: &Sources<'_>, config: &mut Config) -> (Origins, Vec<Problem>) {
     let mut reader = Reader { config, origins: Origins::new(), problems: Vec::new() };
     if let Some((name, text)) = sources.file {
@@ -55,7 +55,7 @@ pub(super) fn read(sources: &Sources<'_>, config: &mut Config) -> (Origins, Vec<
         reader.env(name, value);
     }
     for flag in &sources.flags {
-        let key = KEYS.iter().find(|key| full_name(key) == flag.key).expect("a flag names a key of the table");
+        let key = KEYS.iter().find(|key| full_name(key) == flag.key).expect("every flag refers to a key in KEYS");
         reader.set(key, &RawValue::Text(&flag.value), Origin::Flag(flag.name));
     }
     (reader.origins, reader.problems)
@@ -98,8 +98,9 @@ impl Reader<'_> {
             self.problem(origin(at), "", format!("{}{cause}", error.message()), None);
         }
         if !errors.is_empty() {
-            return; // what was read around a broken line is not reliable
+            return; // Values parsed near a syntax error are unreliable.
         }
+
         for (section, entries) in table.get_ref() {
             let (section, at) = (section.get_ref(), section.span().start);
             let entries = match entries.get_ref() {
@@ -132,14 +133,15 @@ impl Reader<'_> {
                 }
             }
         }
-        // The table is sorted by name, but users read the file from its top.
+
+        // The parsed table is sorted by key, so restore file order for the user.
         self.problems.sort_by_key(|problem| match &problem.origin {
             Origin::File { line, .. } => *line,
             _ => usize::MAX,
         });
     }
 
-    /// Reads all `[[kafka.listener]]`, the first of which stands at `at`.
+    /// Parses all `[[kafka.listener]]` tables. `at` is the byte position of the first one.
     fn listeners(&mut self, value: &DeValue<'_>, at: usize, origin: &dyn Fn(usize) -> Origin) {
         const NO_TABLES: &str = "is a list of tables: write [[kafka.listener]] above each";
         let DeValue::Array(tables) = value else { return self.problem(origin(at), listener::KEY, NO_TABLES, None) };
@@ -161,6 +163,7 @@ impl Reader<'_> {
             for name in left {
                 self.problem(origin(table.span().start), format!("{}.{name}", listener::KEY), "must be set", None);
             }
+
             let listener = listener.named();
             if files != CertificateFiles::default() {
                 self.config.kafka.listener_certificates.insert(listener.name.clone(), files);
@@ -173,18 +176,18 @@ impl Reader<'_> {
         if let Some(key) = KEYS.iter().find(|key| env_name(key) == name) {
             let origin = Origin::Env(name.into());
             return match value.contains(char::REPLACEMENT_CHARACTER) {
-                // The value is not repeated: it may be a secret in the wrong place.
+                // Do not include the value in the error, because it may be a misplaced secret.
                 true => self.problem(origin, full_name(key), "is not UTF-8", None),
                 false => self.set(key, &RawValue::Text(value), origin),
             };
         }
         let Some(rest) = name.strip_prefix(ENV_PREFIX) else { return };
-        // Other programs may also use names that begin with `OTTLA_`, but one with a section of ours is a mistake.
+        // Other programs may also use the `OTTLA_` prefix, so report an unknown variable only if it names a known section.
         let section = rest.split('_').next().unwrap_or_default().to_lowercase();
         if is_section(&section) {
             let names: Vec<String> = KEYS.iter().map(env_name).collect();
             let near = nearest(name, names.iter().map(String::as_str)).map(Into::into);
-            self.problem(Origin::Env(name.into()), "", "sets no key", near);
+            self.problem(Origin::Env(name.into()), "", "unknown key", near);
         }
     }
 }

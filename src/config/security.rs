@@ -1,4 +1,4 @@
-//! The sections that close a broker: `[tls]`, `[security]`, `[oauth]` and `[audit]`.
+//! The security sections of the configuration: `[tls]`, `[security]`, `[oauth]` and `[audit]`.
 
 use std::path::PathBuf;
 
@@ -6,25 +6,25 @@ use super::lenient;
 use super::principal_rules::PrincipalRules;
 use super::value::RawValue;
 
-/// The name that `ottla cluster certs` puts into the certificates of brokers, and of no client.
+/// The DNS name that `ottla cluster certs` puts in broker certificates, and never in client certificates.
 pub const BROKER_NAME: &str = "broker.ottla.internal";
 
-/// `[tls]`
+/// The `[tls]` section: the certificates shared by all ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// A directory with `tls.crt`, `tls.key` and `ca.crt`, for the files that are not named below.
+    /// A directory containing `tls.crt`, `tls.key` and `ca.crt`. It supplies the defaults for `cert`, `key` and `ca`.
     pub dir: Option<PathBuf>,
-    /// This broker's certificate, and those that lead from it to its authority (PEM).
+    /// The PEM file with this broker's certificate chain.
     pub cert: Option<PathBuf>,
-    /// Its private key (PEM).
+    /// The PEM file with this broker's private key.
     pub key: Option<PathBuf>,
-    /// The authorities that sign the certificates of brokers and clients (PEM).
+    /// The PEM file with the CA certificates trusted for brokers and clients.
     pub ca: Option<PathBuf>,
-    /// How a client's certificate becomes a user's name.
+    /// The rules that map a client certificate's subject to a user name.
     pub principal_rules: PrincipalRules,
 }
 
-/// The certificate files of one port. What is not set comes from `[tls]`.
+/// The certificate files of one port. Unset fields fall back to `[tls]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateFiles {
     /// The certificate chain.
@@ -36,10 +36,10 @@ pub struct CertificateFiles {
 }
 
 impl Tls {
-    /// The names of the certificate, the key and the CA in `tls.dir`.
+    /// The file names of the certificate, the key and the CA in `tls.dir`.
     pub const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
 
-    /// Returns the files of a port: its `own`, or else those of this section.
+    /// Resolves the certificate files of a port. Files set in `own` take precedence over the ones in this section.
     #[must_use]
     pub fn files_of(&self, own: &CertificateFiles) -> CertificateFiles {
         let file = |own: &Option<PathBuf>, shared: &Option<PathBuf>, name| {
@@ -53,21 +53,21 @@ impl Tls {
         }
     }
 
-    /// Whether the broker has a certificate.
+    /// Returns whether this section configures a certificate.
     #[must_use]
     pub const fn has_certificate(&self) -> bool {
         self.dir.is_some() || self.cert.is_some()
     }
 }
 
-/// Whether brokers speak TLS with each other.
+/// The TLS mode for inter-broker connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerTls {
-    /// They do not.
+    /// Brokers do not use TLS.
     Off,
-    /// With those that can. The port stays open to all.
+    /// Brokers use TLS with peers that support it. The port still accepts unauthenticated connections.
     Optional,
-    /// Each must show a broker's certificate.
+    /// Every peer must use TLS and present a broker certificate.
     Required,
 }
 
@@ -80,23 +80,23 @@ impl PeerTls {
     ];
 }
 
-/// `[security]`
+/// The `[security]` section: client authentication and super users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Security {
-    /// Whether ports that let every client in are meant to be open to other machines.
+    /// Whether ports without authentication may be exposed to other machines.
     pub open: bool,
-    /// The password of the user `admin`, who may do everything.
+    /// The password of the super user `admin`.
     pub admin_password: Option<Secret>,
-    /// Principals that may do everything, like `User:ann`.
+    /// The principals that bypass all ACL checks, such as `User:ann`.
     pub super_users: Vec<String>,
-    /// How clients may sign in.
+    /// The enabled SASL mechanisms.
     pub mechanisms: Vec<Mechanism>,
-    /// After how many seconds a client has to sign in again; 0: never. Kafka's `connections.max.reauth.ms`.
+    /// The number of seconds after which a client must reauthenticate. 0 disables this limit. Kafka's `connections.max.reauth.ms`.
     pub session_seconds: u32,
 }
 
 impl Security {
-    /// Whether some client may do everything, whatever the ACLs say.
+    /// Returns whether at least one super user is configured.
     #[must_use]
     pub const fn has_super_user(&self) -> bool {
         self.admin_password.is_some() || !self.super_users.is_empty()
@@ -113,18 +113,18 @@ impl Default for Security {
 /// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// The client sends its password.
+    /// SASL/PLAIN: the client sends its password.
     Plain,
-    /// The client proves that it has its password.
+    /// SCRAM with SHA-256: the client proves that it knows the password without sending it.
     ScramSha256,
-    /// The same with a longer hash.
+    /// SCRAM with SHA-512.
     ScramSha512,
-    /// The client sends a token.
+    /// SASL/OAUTHBEARER: the client sends a token.
     OauthBearer,
 }
 
 impl Mechanism {
-    /// Every value with its name on the wire.
+    /// All mechanisms with their SASL names.
     pub const WORDS: &'static [(&'static str, Self)] = &[
         ("PLAIN", Self::Plain),
         ("SCRAM-SHA-256", Self::ScramSha256),
@@ -132,53 +132,53 @@ impl Mechanism {
         ("OAUTHBEARER", Self::OauthBearer),
     ];
 
-    /// Its name on the wire.
+    /// Returns the SASL name of the mechanism, such as `SCRAM-SHA-256`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         Self::WORDS[self as usize].0
     }
 }
 
-/// Where a secret is. The configuration never holds one, so it can be shown and kept anywhere.
+/// A reference to a secret. The configuration never contains the secret itself, so it is safe to display and store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Secret {
-    /// In a file.
+    /// The secret is in the file at this path.
     File(PathBuf),
-    /// In an environment variable of this name.
+    /// The secret is in the environment variable with this name.
     Env(String),
 }
 
 impl Secret {
-    /// The error for a missing variable. It does not repeat the name, which may be the secret itself.
+    /// The error message for a missing variable. It omits the variable name, in case the user wrote the secret there.
     pub(crate) const NOT_SET: &str =
-        "the variable that is named after \"env:\" is not set, or is not UTF-8; name a variable there, not the secret";
+        "the variable named after \"env:\" is not set, or is not UTF-8; give the name of a variable there, not the secret";
 
-    /// The error does not repeat the value: it may be the secret itself.
+    /// Parses `file:PATH` or `env:VARIABLE`. The error omits the value, because it may be the secret itself.
     pub(super) fn read(value: &RawValue<'_>) -> Result<Option<Self>, String> {
         let text = value.as_text().map(lenient::unquoted);
         match text.and_then(|text| text.split_once(':')) {
             _ if text == Some("") => Ok(None),
             Some(("file", path)) if !path.is_empty() => Ok(Some(Self::File(path.into()))),
             Some(("env", name)) if !name.is_empty() => Ok(Some(Self::Env(name.into()))),
-            _ => Err("must say where the secret is, as \"file:PATH\" or \"env:VARIABLE\"".to_owned()),
+            _ => Err("must refer to the secret as \"file:PATH\" or \"env:VARIABLE\"".to_owned()),
         }
     }
 }
 
-/// `[oauth]`
+/// The `[oauth]` section: validation of OAUTHBEARER tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Oauth {
-    /// The file or URL with the issuer's public keys. Without it, no token is accepted.
+    /// The path or URL of the issuer's JSON Web Key Set. If it is not set, all tokens are rejected.
     pub jwks: Option<String>,
-    /// The certificates that an HTTPS `jwks` is verified with, instead of the system's.
+    /// The CA certificates used to verify an HTTPS `jwks` URL, instead of the system trust store.
     pub ca: Option<PathBuf>,
-    /// A token's `iss`.
+    /// The required value of a token's `iss` claim.
     pub issuer: Option<String>,
-    /// A token's `aud` must have one of these.
+    /// The accepted audiences. A token's `aud` claim must contain at least one of them.
     pub audience: Vec<String>,
-    /// The claim with the user's name.
+    /// The claim that contains the user name.
     pub principal_claim: String,
-    /// By how much the issuer's clock may differ.
+    /// The allowed clock skew between the issuer and this broker, in seconds.
     pub clock_skew_seconds: u32,
 }
 
@@ -195,14 +195,14 @@ impl Default for Oauth {
     }
 }
 
-/// `[audit]`
+/// The `[audit]` section: the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Audit {
-    /// The file that lines are appended to.
+    /// The file to which audit lines are appended. Mutually exclusive with `topic`.
     pub file: Option<PathBuf>,
-    /// Or the topic.
+    /// The topic to which audit lines are appended. Mutually exclusive with `file`.
     pub topic: Option<String>,
-    /// One in so many allowed accesses to data is written down; 0: none.
+    /// The sampling rate for allowed data access: one in this many is logged. 0 logs none.
     pub sample: u32,
 }
 
@@ -212,7 +212,7 @@ impl Default for Audit {
     }
 }
 
-/// Reads principals. As in Kafka, semicolons stand between them: a certificate's name has commas.
+/// Parses a list of principals. As in Kafka, the separator is a semicolon, because certificate subjects contain commas.
 pub(super) fn principals(value: &RawValue<'_>) -> Result<Vec<String>, String> {
     let texts = value.texts("a list of principals, like [\"User:ann\"]")?.join(";").replace(",User:", ";User:");
     let names = texts.split(';').map(lenient::unquoted).filter(|name| !name.is_empty());
@@ -221,7 +221,7 @@ pub(super) fn principals(value: &RawValue<'_>) -> Result<Vec<String>, String> {
 
 pub(super) fn mechanisms(value: &RawValue<'_>) -> Result<Vec<Mechanism>, String> {
     match value.list()? {
-        names if names.is_empty() => Err("must name one mechanism at least".to_owned()),
+        names if names.is_empty() => Err("must name at least one mechanism".to_owned()),
         names => names.iter().map(|name| RawValue::Text(name).word(Mechanism::WORDS)).collect(),
     }
 }

@@ -1,4 +1,4 @@
-//! Tests every key in the file, the environment and a flag, with values as users type them.
+//! Tests that every key accepts realistic user input from the file, the environment and a flag.
 
 use toml::Value;
 
@@ -6,7 +6,7 @@ use super::read::{env_name, full_name};
 use super::tests::EVERY_KEY;
 use super::*;
 
-/// What stands around values that were copied from a page or written for another program.
+/// Prefixes and suffixes that often surround values pasted from a web page or written for another program.
 const AROUND: [(&str, &str); 11] = [
     (" ", ""),
     ("\t", "  "),
@@ -21,7 +21,7 @@ const AROUND: [(&str, &str); 11] = [
     ("\u{201e}", "\u{201c}"),
 ];
 
-/// Whether 0 and -1 are allowed: as Kafka documents it, if Kafka has the same config.
+/// For each numeric key, whether 0 and -1 are valid. This follows Kafka's documentation where Kafka has an equivalent config.
 const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("broker.id", true, false),
     ("broker.set_aside_seconds", false, false),
@@ -29,7 +29,7 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
     ("cluster.transaction_version", false, false),
     ("topics.partitions", false, false),
     ("topics.replication_factor", true, true),
-    // `log.retention.ms`: -1 is for ever, and 0 is refused, since it would delete everything at once.
+    // As with Kafka's `log.retention.ms`, -1 means forever, and 0 is rejected because it would delete all records immediately.
     ("topics.retention_ms", false, true),
     ("topics.retention_bytes", true, true),
     ("topics.segment_bytes", false, false),
@@ -67,13 +67,13 @@ enum Place {
 
 const EVERYWHERE: [Place; 3] = [Place::File, Place::Environment, Place::Flag];
 
-/// Every key with a value that is not its default.
+/// Returns every key with a non-default value.
 fn every_key() -> Vec<(&'static Key, Value)> {
-    let table: toml::Table = EVERY_KEY.parse().expect("it is TOML");
+    let table: toml::Table = EVERY_KEY.parse().expect("EVERY_KEY is valid TOML");
     KEYS.iter().map(|key| (key, table[key.section][key.name].clone())).collect()
 }
 
-/// The value as text, for places that have no types.
+/// Formats a TOML value as plain text, for use in an environment variable or a flag.
 fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -82,7 +82,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Loads the configuration in which the key has this value, and every other key its own.
+/// Loads a configuration in which `from` sets `key` to `value`, and all other keys have their values from `EVERY_KEY`.
 fn with(key: &Key, value: &str, from: Place) -> Result<Config, String> {
     let others = every_key().into_iter().filter(|(other, _)| full_name(other) != full_name(key));
     let mut env: Vec<_> = others.map(|(other, value)| (env_name(other), text(&value))).collect();
@@ -96,8 +96,8 @@ fn with(key: &Key, value: &str, from: Place) -> Result<Config, String> {
     }
     let file = (from == Place::File).then_some(("ottla.toml", &*file));
     let mut config = Config::load(&Sources { file, env, flags }).map_err(|problems| problems.to_string())?;
-    // Spaces may belong to a directory's name: only the code that opens it strips them.
-    let data_dir = config.broker.data_dir.to_str().expect("it was text");
+    // The parser keeps whitespace in `data_dir`, because it may be part of the name. Strip it here, as the code that opens the directory would.
+    let data_dir = config.broker.data_dir.to_str().expect("the path is UTF-8");
     config.broker.data_dir = lenient::unquoted(data_dir).into();
     Ok(config)
 }
@@ -114,7 +114,7 @@ fn every_value_is_read_with_what_stands_around_it() {
             for from in EVERYWHERE {
                 let read = with(key, &typed, from);
                 if read != clean {
-                    let told = read.err().unwrap_or_else(|| "another value, and nothing is said".to_owned());
+                    let told = read.err().unwrap_or_else(|| "parsed as a different value without an error".to_owned());
                     wrong.push(format!("{} = {typed:?} ({from:?}): {told}", full_name(key)));
                 }
             }
@@ -128,11 +128,11 @@ fn what_is_no_number_is_named_with_its_cause() {
     let mut wrong = Vec::new();
     for (key, _) in every_key().iter().filter(|(_, value)| value.is_integer()) {
         for (typed, cause) in [
-            ("7d", "digits alone"),
-            ("1 GiB", "digits alone"),
-            ("2,000,000", "digits alone"),
-            ("1.5", "digits alone"),
-            ("2\u{a0}000\u{a0}000", "digits alone"),
+            ("7d", "digits only"),
+            ("1 GiB", "digits only"),
+            ("2,000,000", "digits only"),
+            ("1.5", "digits only"),
+            ("2\u{a0}000\u{a0}000", "digits only"),
             ("many", "an integer from"),
             ("", "an integer from"),
         ] {
@@ -151,7 +151,7 @@ fn what_is_no_number_is_named_with_its_cause() {
 fn zero_and_minus_one_mean_what_they_do_in_kafka() {
     let numbers: Vec<_> = every_key().into_iter().filter(|(_, value)| value.is_integer()).collect();
     let keys: Vec<String> = numbers.iter().map(|(key, _)| full_name(key)).collect();
-    assert_eq!(ZERO_AND_MINUS_ONE.iter().map(|(key, ..)| *key).collect::<Vec<_>>(), keys, "each has its line above");
+    assert_eq!(ZERO_AND_MINUS_ONE.iter().map(|(key, ..)| *key).collect::<Vec<_>>(), keys, "ZERO_AND_MINUS_ONE must list every numeric key");
     for ((key, _), (name, zero, minus_one)) in numbers.iter().zip(ZERO_AND_MINUS_ONE) {
         for from in EVERYWHERE {
             for (typed, is_value) in [("0", *zero), ("-1", *minus_one), ("\u{2212}1", *minus_one)] {
@@ -161,16 +161,16 @@ fn zero_and_minus_one_mean_what_they_do_in_kafka() {
         }
     }
     let topics = |key: &str, typed: &str| {
-        let key = KEYS.iter().find(|known| full_name(known) == key).expect("a key");
-        with(key, typed, Place::Environment).expect("a value").topics
+        let key = KEYS.iter().find(|known| full_name(known) == key).expect("the key exists");
+        with(key, typed, Place::Environment).expect("the value is valid").topics
     };
-    assert_eq!(topics("topics.retention_ms", "-1").retention_ms, None, "for ever");
-    assert_eq!(topics("topics.retention_bytes", "-1").retention_bytes, None, "all");
-    assert_eq!(topics("topics.retention_bytes", "0").retention_bytes, Some(0), "nothing");
+    assert_eq!(topics("topics.retention_ms", "-1").retention_ms, None, "-1 retains records forever");
+    assert_eq!(topics("topics.retention_bytes", "-1").retention_bytes, None, "-1 means no size limit");
+    assert_eq!(topics("topics.retention_bytes", "0").retention_bytes, Some(0), "0 retains nothing");
     assert_eq!(topics("topics.replication_factor", "-1").replication_factor, None);
 }
 
-/// Mistakes that only values of one kind can have, which the table does not tell.
+/// Covers mistakes that are specific to one value type, and so cannot be generated from the table of keys.
 #[test]
 fn a_cause_is_named_where_there_is_one() {
     let listen = "kafka.listen";
@@ -178,14 +178,14 @@ fn a_cause_is_named_where_there_is_one() {
         (listen, "PLAINTEXT://a:1,SSL://b:2", "one address"),
         (listen, "a:1, b:2", "one address"),
         (listen, "::1:9092", "brackets"),
-        (listen, "SASL_SSL://a:1", "TLS or a login"),
+        (listen, "SASL_SSL://a:1", "TLS or SASL"),
         (listen, "a\u{2011}1:9092", "column 2 is a dash"),
         (listen, "a\u{ff1a}9092", "column 2 is a full-width character: type :"),
         ("cluster.seeds", "a:1,b\u{200b}c:2", "an invisible character"),
         ("broker.durability", "fsync!", "did you mean `fsync`"),
         ("topics.auto_create", "yes", "true or false"),
     ] {
-        let key = KEYS.iter().find(|known| full_name(known) == key).expect("a key");
+        let key = KEYS.iter().find(|known| full_name(known) == key).expect("the key exists");
         for from in EVERYWHERE {
             let told = with(key, typed, from).expect_err(typed);
             assert!(told.contains(&full_name(key)) && told.contains(cause), "{told}");
@@ -196,6 +196,6 @@ fn a_cause_is_named_where_there_is_one() {
 #[test]
 fn a_variable_that_is_not_utf_8_is_named() {
     let env = vec![("OTTLA_CLUSTER_NAME".to_owned(), "K\u{fffd}ln".to_owned())];
-    let told = Config::load(&Sources { env, ..Sources::default() }).expect_err("it is Latin-1").to_string();
+    let told = Config::load(&Sources { env, ..Sources::default() }).expect_err("the value is not UTF-8").to_string();
     assert!(told.starts_with("environment OTTLA_CLUSTER_NAME: cluster.name: is not UTF-8"), "{told}");
 }

@@ -1,4 +1,4 @@
-//! One value as it was given, in TOML or as text, and the types that keys read it as.
+//! Converts raw configuration values, given as TOML or as plain text, to typed values.
 
 use std::path::PathBuf;
 
@@ -8,14 +8,14 @@ use super::host_port::HostPort;
 use super::lenient;
 use super::problem::nearest;
 
-/// A value as it was given. Errors of its readers say what it must be.
+/// An unparsed configuration value. The errors of its conversion methods describe the valid values.
 pub(super) enum RawValue<'a> {
     Toml(&'a DeValue<'a>),
     Text(&'a str),
 }
 
 impl RawValue<'_> {
-    /// "must be …, not …", and a character that only looks right, if there is one.
+    /// Builds the error message "must be X, not Y". If the value contains a character that is easily mistaken for ASCII, the message points it out.
     fn must_be(&self, what: &str) -> String {
         let is_inside = |text: &&str| lenient::describe_confusable(lenient::unquoted(text)).is_some();
         let cause = self.as_text().filter(is_inside).and_then(lenient::describe_confusable);
@@ -41,15 +41,15 @@ impl RawValue<'_> {
     }
 
     pub(super) fn text(&self) -> Result<String, String> {
-        self.text_or_empty()?.ok_or_else(|| self.must_be("a text that is not empty"))
+        self.text_or_empty()?.ok_or_else(|| self.must_be("a non-empty string"))
     }
 
     pub(super) fn text_or_empty(&self) -> Result<Option<String>, String> {
-        let text = lenient::unquoted(self.as_text().ok_or_else(|| self.must_be("a text"))?);
+        let text = lenient::unquoted(self.as_text().ok_or_else(|| self.must_be("a string"))?);
         Ok((!text.is_empty()).then(|| text.into()))
     }
 
-    /// Reads a path as given: only the code that opens it can tell whether a space at its end belongs to it.
+    /// Parses a path without trimming it. Only the code that opens the path can tell whether trailing whitespace is part of the name.
     pub(super) fn path(&self) -> Result<PathBuf, String> {
         self.text()?;
         Ok(self.as_text().unwrap_or_default().into())
@@ -57,13 +57,13 @@ impl RawValue<'_> {
 
     pub(super) fn path_or_empty(&self) -> Result<Option<PathBuf>, String> {
         match self.text_or_empty()? {
-            // Every message about the file would quote it, and it may be a private key.
+            // Reject inline file contents. They may be a private key, and every error message about the path would print them.
             Some(text) if is_content(&text) => Err("must be the path of a file, not its content".to_owned()),
             text => Ok(text.map(PathBuf::from)),
         }
     }
 
-    /// Reads an array of texts, or a single text.
+    /// Parses an array of strings, or a single string.
     pub(super) fn texts(&self, what: &str) -> Result<Vec<&str>, String> {
         let all: Option<Vec<&str>> = match self {
             Self::Toml(DeValue::Array(items)) => items.iter().map(|item| item.get_ref().as_str()).collect(),
@@ -72,9 +72,9 @@ impl RawValue<'_> {
         all.ok_or_else(|| self.must_be(what))
     }
 
-    /// Reads a list of words: an array in TOML, or text with commas.
+    /// Parses a list of words, given as a TOML array or as a comma-separated string.
     pub(super) fn list(&self) -> Result<Vec<String>, String> {
-        let words = self.texts("a list of texts")?.into_iter().flat_map(lenient::list);
+        let words = self.texts("a list of strings")?.into_iter().flat_map(lenient::list);
         Ok(words.filter(|word| !word.is_empty()).map(str::to_owned).collect())
     }
 
@@ -110,7 +110,7 @@ impl RawValue<'_> {
         Err(self.must_be(&all) + &hint)
     }
 
-    /// Reads what tracing's filter takes, but refuses a misspelt level, which the filter would take for a target.
+    /// Parses a `tracing` filter. Rejects a misspelled level, which the filter would otherwise treat as a target name.
     pub(super) fn levels(&self) -> Result<String, String> {
         const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
         let text = lenient::unquoted(self.as_text().unwrap_or_default());
@@ -136,7 +136,7 @@ impl RawValue<'_> {
             .map_err(|cause| cause.map_or_else(|| self.must_be(WHAT), |cause| self.must_be_for(WHAT, Some(&cause))))
     }
 
-    /// Reads a list: an array in TOML, or text with commas.
+    /// Parses a list of addresses, given as a TOML array or as a comma-separated string.
     pub(super) fn addresses(&self) -> Result<Vec<HostPort>, String> {
         let what = "a list of addresses with ports, like [\"broker-1:9192\", \"broker-2:9192\"]";
         let all = self.texts(what)?;
@@ -144,13 +144,13 @@ impl RawValue<'_> {
             lenient::address(item).map_err(|cause| {
                 let cause = cause.or_else(|| lenient::describe_confusable(item));
                 let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-                format!("must be {what}, and {item:?} is none{cause}")
+                format!("must be {what}, but {item:?} is not a valid address{cause}")
             })
         };
         all.into_iter().flat_map(lenient::list).map(address).collect()
     }
 
-    /// Names of hosts, in lower case.
+    /// Parses a list of host names and converts them to lowercase.
     pub(super) fn host_names(&self) -> Result<Vec<String>, String> {
         let is_name = |name: &String| name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
         let names = self.list()?;
@@ -162,7 +162,7 @@ impl RawValue<'_> {
         }
     }
 
-    /// A URL of HTTP or HTTPS. The error does not repeat it, since it may hold a password.
+    /// Parses an optional HTTP or HTTPS URL. The error omits the URL, because it may contain a password.
     pub(super) fn url_or_empty(&self) -> Result<Option<String>, String> {
         let Some(url) = self.text_or_empty()? else { return Ok(None) };
         let parsed = url.parse::<hyper::Uri>().ok().filter(|it| matches!(it.scheme_str(), Some("http" | "https")));
@@ -182,7 +182,7 @@ impl RawValue<'_> {
     }
 }
 
-/// Whether a text is PEM, or the base64 of PEM (`LS0t...`) or of DER (`M...`).
+/// Returns whether `text` looks like PEM, base64-encoded PEM (`LS0t...`) or base64-encoded DER (`M...`).
 fn is_content(text: &str) -> bool {
     let is_base64 = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte));
     text.contains("-----BEGIN ")
