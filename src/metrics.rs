@@ -1,8 +1,6 @@
-//! What the broker counts, under names that never change: `ottla_<subsystem>_<what>_<unit>[_total]`.
+//! The broker's metrics. Their names are stable and have the form `ottla_<subsystem>_<what>_<unit>[_total]`.
 //!
-//! A leaf: code that counts is handed an `Arc<Metrics>`. The path of a request has only atomics: an API's counters are
-//! found by its key in a table made at the start, never by label. Labels are names of APIs and errors, so they are few.
-//! Names of groups and topics are labels only in [`GroupFigures`], which are bounded where they are counted.
+//! This is a leaf module: instrumented code receives an `Arc<Metrics>`. The request path only touches atomics, because per-API counters are found by API key in a table built at startup, never by label. Label cardinality is low, because most labels are API and error names. Group and topic names appear as labels only in [`GroupFigures`], whose size is limited by the code that collects it.
 
 mod cluster;
 mod compaction;
@@ -33,10 +31,10 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Registry, Unit};
 
-/// A number on the wire and the name it is shown by.
+/// An API key or error code, with the name used as its label value.
 pub type Named = (i16, &'static str);
 
-/// The label for a key or code that the tables do not have.
+/// The label value for an unknown API key or error code.
 const UNKNOWN: &str = "unknown";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -57,12 +55,12 @@ struct ApiMetrics {
 }
 
 struct Apis {
-    /// In the order of `slots`; the last is for keys that `slots` lacks.
+    /// The metrics of each API, in the order of `slots`, followed by one row for unknown API keys.
     rows: Vec<ApiMetrics>,
-    /// API keys, ascending.
+    /// The API keys, in ascending order.
     slots: Vec<Named>,
     errors: Family<ErrorLabels, Counter>,
-    /// Error codes, ascending.
+    /// The error codes, in ascending order.
     error_names: Vec<Named>,
 }
 
@@ -71,10 +69,11 @@ impl Apis {
         let requests = Family::<ApiLabels, Counter>::default();
         let durations = Family::<ApiLabels, Histogram, fn() -> Histogram>::new_with_constructor(Histogram::of_seconds);
         let errors = Family::<ErrorLabels, Counter>::default();
-        kafka.register("requests", "Requests read, by API", requests.clone());
+        kafka.register("requests", "Requests received, by API", requests.clone());
         kafka.register("request_errors", "Errors in responses, by API and error code", errors.clone());
-        let what = "From a request's last byte read to its response being ready, by API";
+        let what = "Time from reading a request's last byte until its response is ready, by API";
         kafka.register_with_unit("request_duration", what, Unit::Seconds, durations.clone());
+
         let resolve = |name: &'static str| {
             let labels = ApiLabels { api: name };
             let (requests, duration) = (requests.get_or_create_owned(&labels), durations.get_or_create_owned(&labels));
@@ -88,49 +87,49 @@ impl Apis {
     }
 
     fn row(&self, key: i16) -> &ApiMetrics {
-        // With about twenty pairs, a binary search is cheaper than a hash.
+        // With so few API keys, a binary search is cheaper than a hash lookup.
         &self.rows[find(&self.slots, key).unwrap_or(self.slots.len())]
     }
 }
 
-/// Everything that is counted.
+/// All metrics of a broker.
 pub struct Metrics {
     registry: Registry,
     apis: Apis,
-    /// Connections of Kafka clients that are open.
+    /// The number of open Kafka client connections.
     pub connections_open: Gauge,
-    /// Connections closed at once because too many were open, or not accepted for lack of descriptors.
+    /// Connections that were closed immediately because of a connection limit, or not accepted because file descriptors ran out.
     pub connections_refused: Counter,
     received_bytes: Counter,
     sent_bytes: Counter,
     produce_batches: Counter,
     produce_bytes: Counter,
-    /// Records in the batches that producers handed in.
+    /// Records received from producers.
     pub produce_records: Counter,
-    /// Batches that an idempotent producer sent again and that were answered with their first offset.
+    /// Duplicate batches from idempotent producers, which were acknowledged with their original offset.
     pub produce_duplicate_batches: Counter,
     fetch_bytes: Counter,
     flushes: Flushes,
-    /// How often the start of a partition's log moved: retention and DeleteRecords.
+    /// The number of times retention or DeleteRecords advanced a log start offset.
     pub log_start_moves: Counter,
-    /// Writes refused because the disk had no room.
+    /// Writes rejected because the disk was full.
     pub storage_full: Counter,
-    /// Ranges of a log found damaged.
+    /// Corrupt log ranges detected.
     pub corrupt_ranges: Counter,
-    /// Damaged ranges that are whole again, with entries from another replica.
+    /// Corrupt log ranges repaired with entries from another replica.
     pub mended_ranges: Counter,
-    /// Bytes that the scrub has read.
+    /// Bytes read by the scrub.
     pub scrubbed_bytes: Counter,
-    /// Entries that the scrub found damaged on the device but whole in memory, and wrote again.
+    /// Entries that the scrub rewrote because they were corrupt on disk but intact in memory.
     pub rewritten_entries: Counter,
-    /// Partitions of this broker that are served.
+    /// The number of online partitions on this broker.
     pub partitions_online: Gauge,
-    /// Those of them whose Raft core rests.
+    /// The number of online partitions whose Raft core is hibernating.
     pub partitions_resting: Gauge,
-    /// Partitions of this broker that are not served, since their log or replica has failed.
+    /// The number of partitions on this broker that are offline because their log or replica failed.
     pub partitions_offline: Gauge,
     partitions_compared: Counter,
-    /// What is counted of compaction.
+    /// The log compaction metrics.
     pub compaction: CompactionMetrics,
     groups: Arc<groups::Groups>,
     cluster: Arc<cluster::Cluster>,
@@ -139,7 +138,7 @@ pub struct Metrics {
     history: report::History,
 }
 
-/// What is counted of syncs.
+/// The metrics for log and WAL syncs.
 #[derive(Debug)]
 struct Flushes {
     duration: Histogram,
@@ -152,7 +151,7 @@ impl Flushes {
     fn new(registry: &mut Registry) -> Self {
         let log = registry.sub_registry_with_prefix("log");
         let (duration, bytes) = (Histogram::of_seconds(), Histogram::of_bytes());
-        log.register_with_unit("flush_duration", "Syncs of a log to its device", Unit::Seconds, duration.clone());
+        log.register_with_unit("flush_duration", "Time to sync a log to disk", Unit::Seconds, duration.clone());
         log.register_with_unit("flush_size", "Bytes made durable by one flush", Unit::Bytes, bytes.clone());
         let wal = registry.sub_registry_with_prefix("wal");
         let wal_syncs = counter(wal, "syncs", "Syncs of the write-ahead log");
@@ -162,44 +161,44 @@ impl Flushes {
 }
 
 impl Metrics {
-    /// All metrics, at zero. `apis` and `errors` name the API keys and error codes to show; others count as `unknown`.
+    /// Creates all metrics with zero values. `apis` and `errors` list the known API keys and error codes. Any others are labeled `unknown`.
     #[must_use]
     pub fn new(apis: &[Named], errors: &[Named]) -> Self {
         let mut registry = Registry::with_prefix("ottla");
         let version = Info::new(vec![("version", env!("CARGO_PKG_VERSION"))]);
-        registry.register("build", "The running binary", version);
+        registry.register("build", "Version of the running binary", version);
 
         let kafka = registry.sub_registry_with_prefix("kafka");
         let apis = Apis::register(kafka, apis, errors);
         let connections_open = gauge(kafka, "connections", "Open connections");
-        let connections_refused = counter(kafka, "connections_refused", "Connections closed at once for want of room");
+        let connections_refused = counter(kafka, "connections_refused", "Connections refused because of a limit");
         let received_bytes = bytes(kafka, "received", "Bytes read from clients");
         let sent_bytes = bytes(kafka, "sent", "Bytes written to clients");
 
         let produce = registry.sub_registry_with_prefix("produce");
-        let produce_batches = counter(produce, "batches", "Record batches handed in by producers");
-        let produce_bytes = bytes(produce, "records", "Bytes of record batches handed in by producers");
-        let what = "Batches sent again by an idempotent producer and answered with their first offset";
+        let produce_batches = counter(produce, "batches", "Record batches received from producers");
+        let produce_bytes = bytes(produce, "records", "Bytes of record batches received from producers");
+        let what = "Duplicate batches from idempotent producers, acknowledged with their original offset";
         let produce_duplicate_batches = counter(produce, "duplicate_batches", what);
         let fetch = registry.sub_registry_with_prefix("fetch");
-        let fetch_bytes = bytes(fetch, "records", "Bytes of record batches given to consumers");
+        let fetch_bytes = bytes(fetch, "records", "Bytes of record batches sent to consumers");
 
         let flushes = Flushes::new(&mut registry);
         let log = registry.sub_registry_with_prefix("log");
-        let log_start_moves = counter(log, "start_moves", "Moves of a log's start by retention or DeleteRecords");
-        let storage_full = counter(log, "storage_full", "Writes refused because the disk had no room");
-        let corrupt_ranges = counter(log, "corrupt_ranges", "Damaged ranges found");
-        let what = "Damaged ranges that are whole again, with what another replica held";
+        let log_start_moves = counter(log, "start_moves", "Log start offset advances by retention or DeleteRecords");
+        let storage_full = counter(log, "storage_full", "Writes rejected because the disk was full");
+        let corrupt_ranges = counter(log, "corrupt_ranges", "Corrupt log ranges detected");
+        let what = "Corrupt log ranges repaired from another replica";
         let mended_ranges = counter(log, "mended_ranges", what);
-        let scrubbed_bytes = bytes(log, "scrubbed", "Bytes read in the background to find damage");
-        let what = "Entries damaged on the device and whole in memory, written again";
+        let scrubbed_bytes = bytes(log, "scrubbed", "Bytes read in the background to detect corruption");
+        let what = "Entries rewritten because they were corrupt on disk but intact in memory";
         let rewritten_entries = counter(log, "rewritten_entries", what);
 
         let partitions = registry.sub_registry_with_prefix("partitions");
-        let partitions_resting = gauge(partitions, "resting", "Served partitions whose Raft core rests");
-        let partitions_online = gauge(partitions, "online", "Partitions of this broker that are served");
-        let partitions_offline = gauge(partitions, "offline", "Partitions of this broker that are not served");
-        let what = "Comparisons of a partition with what the cluster has decided about it";
+        let partitions_resting = gauge(partitions, "resting", "Online partitions whose Raft core is hibernating");
+        let partitions_online = gauge(partitions, "online", "Online partitions on this broker");
+        let partitions_offline = gauge(partitions, "offline", "Offline partitions on this broker");
+        let what = "Times a partition was reconciled with the cluster metadata";
         let partitions_compared = counter(partitions, "compared", what);
         Self {
             apis,
@@ -209,7 +208,7 @@ impl Metrics {
             sent_bytes,
             produce_batches,
             produce_bytes,
-            produce_records: counter(&mut registry, "produce_records", "Records handed in by producers"),
+            produce_records: counter(&mut registry, "produce_records", "Records received from producers"),
             produce_duplicate_batches,
             fetch_bytes,
             flushes,
@@ -233,64 +232,64 @@ impl Metrics {
         }
     }
 
-    /// The same metrics, and these too.
+    /// Adds the security metrics to the registry.
     #[must_use]
     pub fn with_security(mut self, security: &SecurityMetrics) -> Self {
         security.register(&mut self.registry);
         self
     }
 
-    /// The same metrics, which tell whose they are.
+    /// Adds the metrics that identify the broker and its start time.
     #[must_use]
     pub fn with_origin(mut self, origin: Origin) -> Self {
         self.resources.set_origin(&mut self.registry, origin);
         self
     }
 
-    /// Whose metrics these are, if they were told.
+    /// Returns the broker that these metrics describe, if it has been set.
     #[must_use]
     pub fn origin(&self) -> Option<&Origin> {
         self.resources.origin.as_ref()
     }
 
-    /// Shows these figures of the data disk from now on.
+    /// Updates the exported disk metrics.
     pub fn show_disk(&self, figures: DiskFigures) {
         self.resources.disk.show(figures);
     }
 
-    /// Shows these figures of the process from now on.
+    /// Updates the exported process metrics.
     pub fn show_process(&self, figures: ProcessFigures) {
         self.resources.process.show(figures);
     }
 
-    /// Counts a push to the collector.
+    /// Counts an OTLP push. `is_taken` is whether the collector accepted it.
     pub fn pushed(&self, is_taken: bool) {
         self.resources.pushes.inc();
         self.resources.pushes_failed.inc_by((!is_taken).into());
     }
 
-    /// Shows these figures of consumer groups from now on.
+    /// Updates the exported consumer group metrics.
     pub fn show_groups(&self, figures: GroupFigures) {
         self.groups.show(figures);
     }
 
-    /// Shows these figures of the cluster from now on.
+    /// Updates the exported cluster metrics.
     pub fn show_cluster(&self, figures: ClusterFigures) {
         self.cluster.show(figures);
     }
 
-    /// Shows these figures of transactions from now on.
+    /// Updates the exported transaction metrics.
     pub fn show_transactions(&self, figures: TransactionFigures) {
         self.transactions.show(figures);
     }
 
-    /// What is remembered of the last hour.
+    /// Returns the in-memory history of the last hour.
     #[must_use]
     pub const fn history(&self) -> &report::History {
         &self.history
     }
 
-    /// Remembers the rates of the time `since` the last call.
+    /// Adds a sample of the request and byte rates to the history. `since` is the time elapsed since the previous call.
     pub fn note_rates(&self, now_ms: i64, since: Duration) {
         let requests = self.apis.rows.iter().map(|row| row.requests.get()).sum();
         let (produced_bytes, fetched_bytes) = (self.produce_bytes.get(), self.fetch_bytes.get());
@@ -301,17 +300,17 @@ impl Metrics {
         );
     }
 
-    /// Counts a request of this API.
+    /// Counts a request for the given API.
     pub fn request(&self, api_key: i16) {
         self.apis.row(api_key).requests.inc();
     }
 
-    /// Observes the time from a request's last byte read to its response being ready.
+    /// Records the latency of a request, from reading its last byte until its response is ready.
     pub fn answered(&self, api_key: i16, after: Duration) {
         self.apis.row(api_key).duration.observe_duration(after);
     }
 
-    /// Counts an error code in a response of this API, unless it is `0`, which means no error.
+    /// Counts an error code in a response of the given API. Code `0` means no error and is ignored.
     pub fn error(&self, api_key: i16, code: i16) {
         if code != 0 {
             let names = &self.apis.error_names;
@@ -330,13 +329,13 @@ impl Metrics {
         self.sent_bytes.inc_by(u64::try_from(bytes).unwrap_or(u64::MAX));
     }
 
-    /// Counts a batch of this size from a producer.
+    /// Counts a produced batch and its size.
     pub fn produced(&self, bytes: u64) {
         self.produce_batches.inc();
         self.produce_bytes.inc_by(bytes);
     }
 
-    /// Counts batches of this size, given to a consumer.
+    /// Counts the bytes of record batches sent to a consumer.
     pub fn fetched(&self, bytes: u64) {
         self.fetch_bytes.inc_by(bytes);
     }
@@ -354,7 +353,7 @@ impl Metrics {
         self.flushes.wal_bytes.inc_by(bytes);
     }
 
-    /// Counts partitions that were compared with what the cluster has decided about them.
+    /// Counts partitions that were reconciled with the cluster metadata.
     pub fn compared(&self, partitions: usize) {
         self.partitions_compared.inc_by(u64::try_from(partitions).unwrap_or(u64::MAX));
     }
@@ -398,21 +397,21 @@ fn gauge(registry: &mut Registry, name: &str, help: &str) -> Gauge {
     gauge
 }
 
-/// A histogram of atomics with fixed bounds: the library's own takes a lock for each observation.
+/// A lock-free histogram with fixed buckets. The histogram in `prometheus_client` takes a lock for every observation.
 #[derive(Clone, Debug)]
 struct Histogram(Arc<HistogramInner>);
 
 #[derive(Debug)]
 struct HistogramInner {
-    /// The buckets' upper bounds, ascending, in the observed unit. One more bucket has none.
+    /// The upper bounds of the buckets, in ascending order and in the observed unit. A final bucket is unbounded.
     bounds: &'static [u64],
     buckets: Vec<AtomicU64>,
     sum: AtomicU64,
-    /// How many observed units make one shown unit.
+    /// The number of observed units per exported unit, such as nanoseconds per second.
     units: f64,
 }
 
-/// From 50 microseconds to 10 seconds.
+/// The latency bucket bounds, from 50 microseconds to 10 seconds.
 const BOUNDS_NANOS: [u64; 17] = [
     50_000,
     100_000,
@@ -433,7 +432,7 @@ const BOUNDS_NANOS: [u64; 17] = [
     10_000_000_000,
 ];
 const NANOS_A_SECOND: f64 = 1e9;
-/// From 1 KiB to 64 MiB.
+/// The size bucket bounds, from 1 KiB to 64 MiB.
 const BOUNDS_BYTES: [u64; 9] = [1 << 10, 1 << 12, 1 << 14, 1 << 16, 1 << 18, 1 << 20, 1 << 22, 1 << 24, 1 << 26];
 
 impl Histogram {
@@ -470,7 +469,7 @@ impl EncodeMetric for Histogram {
         let inner = &*self.0;
         let shown = |value: u64| to_float(value) / inner.units;
         let bounds = inner.bounds.iter().map(|bound| shown(*bound)).chain([f64::INFINITY]);
-        // Each bucket is read once, so that the count is their sum even while other threads observe.
+        // Read each bucket only once, so that the total count equals their sum even during concurrent updates.
         let buckets: Vec<(f64, u64)> = bounds.zip(inner.buckets.iter().map(|bucket| bucket.load(Relaxed))).collect();
         let count = buckets.iter().map(|(_, count)| count).sum();
         encoder.encode_histogram::<NoLabelSet>(shown(inner.sum.load(Relaxed)), count, &buckets, None)
@@ -481,7 +480,7 @@ impl EncodeMetric for Histogram {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a metric's reader does not miss the 54th bit")]
+#[expect(clippy::cast_precision_loss, reason = "53 bits of precision are enough for a metric")]
 fn to_float(value: u64) -> f64 {
     value as f64
 }
@@ -578,7 +577,7 @@ mod tests {
         let of_type = |line: &str| line.strip_prefix("# TYPE ").map(|rest| rest.replace(" counter", "_total "));
         let names: Vec<String> = text.lines().filter_map(of_type).collect();
         assert!(names.len() > 20, "{names:?}");
-        for name in names.iter().map(|name| name.split(' ').next().expect("it is not empty")) {
+        for name in names.iter().map(|name| name.split(' ').next().expect("split yields at least one item")) {
             let name = if name == "ottla_build" { "ottla_build_info" } else { name };
             assert!(document.contains(&format!("`{name}`")), "{name}");
         }

@@ -1,4 +1,4 @@
-//! The cluster in `/metrics`, as this broker sees it. All figures are handed in at once before each scrape.
+//! The cluster metrics, from this broker's point of view. All values are updated together before each scrape.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,47 +11,47 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-/// How far another broker is behind in the partitions that this one leads.
+/// The replication lag of another broker in the partitions that this broker leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// Partitions in which that broker lacks entries that the leader had a moment ago.
+    /// The number of partitions in which the follower lacks entries that the leader had at the last check.
     pub partitions: u64,
-    /// The most entries that it lacks in any one partition.
+    /// The follower's largest lag in any partition, in log entries.
     pub entries_max: u64,
 }
 
-/// Figures of the cluster.
+/// A snapshot of the cluster metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterFigures {
-    /// Brokers that belong to the cluster.
+    /// The number of brokers in the cluster.
     pub brokers: u64,
-    /// Brokers that are heard, this one included.
+    /// The number of reachable brokers, including this one.
     pub brokers_heard: u64,
-    /// Whether each other broker is heard, by id.
+    /// Whether each other broker is reachable, by broker id.
     pub peers: BTreeMap<i32, bool>,
-    /// Whether this broker leads the cluster's metadata.
+    /// Whether this broker is the controller leader.
     pub is_controller: bool,
-    /// Topics of the cluster.
+    /// The number of topics in the cluster.
     pub topics: u64,
-    /// Partitions of the cluster.
+    /// The number of partitions in the cluster.
     pub partitions: u64,
-    /// Those of them of which this broker knows no leader or hears no majority, wherever their replicas are.
+    /// The number of partitions in the whole cluster that have no known leader or no reachable quorum.
     pub partitions_leaderless: u64,
-    /// Partitions that this broker leads and serves.
+    /// The number of partitions that this broker is serving as leader.
     pub led: u64,
-    /// Partitions with a replica here that have no known leader.
+    /// The number of partitions that have a local replica and no known leader.
     pub leaderless: u64,
-    /// Partitions led here with a replica that is away, behind or not filled yet.
+    /// The number of locally led partitions with a replica that is offline, lagging or still catching up.
     pub under_replicated: u64,
-    /// Partitions led here whose group does not have the wanted replicas yet.
+    /// The number of locally led partitions that are being reassigned.
     pub moving: u64,
-    /// Those of them in which a replica is filled in the place of one that was lost.
+    /// The number of locally led partitions that are being reassigned to replace a lost replica.
     pub rebuilding: u64,
-    /// How far other brokers are behind, by id.
+    /// The replication lag of each other broker, by broker id.
     pub lag: BTreeMap<i32, Lag>,
-    /// How often another broker was not heard for too long.
+    /// The number of times the failure detector suspected another broker.
     pub suspicions: u64,
-    /// How often this broker stood for election in a partition.
+    /// The number of partition elections that this broker has started.
     pub elections: u64,
 }
 
@@ -67,31 +67,31 @@ impl Cluster {
 type Single = (&'static str, &'static str, fn(&ClusterFigures) -> u64);
 const GAUGES: [Single; 11] = [
     ("cluster_brokers", "Brokers that belong to the cluster", |it| it.brokers),
-    ("cluster_brokers_heard", "Brokers that are heard, this one included", |it| it.brokers_heard),
-    ("cluster_controller", "1 if this broker leads the cluster's metadata", |it| u64::from(it.is_controller)),
-    ("cluster_topics", "Topics of the cluster", |it| it.topics),
-    ("cluster_partitions", "Partitions of the cluster", |it| it.partitions),
-    ("cluster_partitions_leaderless", "Partitions of the cluster without a leader or a majority", |it| {
+    ("cluster_brokers_heard", "Reachable brokers, including this one", |it| it.brokers_heard),
+    ("cluster_controller", "1 if this broker is the controller leader", |it| u64::from(it.is_controller)),
+    ("cluster_topics", "Topics in the cluster", |it| it.topics),
+    ("cluster_partitions", "Partitions in the cluster", |it| it.partitions),
+    ("cluster_partitions_leaderless", "Partitions in the cluster without a leader or a quorum", |it| {
         it.partitions_leaderless
     }),
     ("partitions_led", "Partitions that this broker leads and serves", |it| it.led),
-    ("partitions_leaderless", "Partitions of this broker that nobody is known to lead", |it| it.leaderless),
-    ("partitions_under_replicated", "Partitions led here with a replica that is away or behind", |it| {
+    ("partitions_leaderless", "Partitions on this broker without a known leader", |it| it.leaderless),
+    ("partitions_under_replicated", "Partitions led by this broker with an offline or lagging replica", |it| {
         it.under_replicated
     }),
-    ("partitions_moving", "Partitions led here whose replicas are on their way", |it| it.moving),
-    ("partitions_rebuilding", "Those of them that fill a replica in the place of a lost one", |it| it.rebuilding),
+    ("partitions_moving", "Partitions led by this broker that are being reassigned", |it| it.moving),
+    ("partitions_rebuilding", "Partitions led by this broker that are rebuilding a lost replica", |it| it.rebuilding),
 ];
 const COUNTERS: [Single; 2] = [
-    ("cluster_suspicions", "How often another broker was not heard for too long", |it| it.suspicions),
-    ("cluster_elections", "How often this broker stood for election in a partition", |it| it.elections),
+    ("cluster_suspicions", "Times this broker suspected another broker of being down", |it| it.suspicions),
+    ("cluster_elections", "Partition elections started by this broker", |it| it.elections),
 ];
 type Column = (&'static str, &'static str, fn(&Lag) -> u64);
 const COLUMNS: [Column; 2] = [
-    ("replication_behind_partitions", "Partitions led here in which a broker is behind", |it| it.partitions),
+    ("replication_behind_partitions", "Partitions led by this broker in which a follower lags", |it| it.partitions),
     (
         "replication_lag_max_entries",
-        "Entries that a broker lacks of the partition led here of which it lacks most",
+        "Largest lag of a follower in any partition led by this broker, in log entries",
         |it| it.entries_max,
     ),
 ];
@@ -107,11 +107,13 @@ impl Collector for Cluster {
             let counter = ConstCounter::new(of(&figures));
             counter.encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)?;
         }
-        let what = "1 if another broker is heard by this one";
+
+        let what = "1 if the other broker is reachable from this one";
         let mut peers = encoder.encode_descriptor("cluster_peer_heard", what, None, MetricType::Gauge)?;
         for (broker, is_heard) in &figures.peers {
             gauge((*is_heard).into()).encode(peers.encode_family(&[("broker", broker.to_string())])?)?;
         }
+
         for (name, help, of) in COLUMNS {
             let mut column = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (broker, lag) in &figures.lag {

@@ -1,4 +1,4 @@
-//! Compaction in `/metrics`.
+//! The log compaction metrics.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -7,21 +7,21 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-/// Figures of one or more replicas of compacted topics.
+/// The compaction statistics of one replica, or the aggregate of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompactionFigures {
-    /// Bytes that are not cleaned.
+    /// The number of bytes that have not been compacted yet.
     pub dirty_bytes: u64,
     /// The highest dirty ratio, in millionths.
     pub dirty_ratio: u32,
-    /// The age of the oldest record that is not cleaned.
+    /// The age of the oldest record that has not been compacted yet.
     pub oldest_dirty: Duration,
-    /// Replicas whose last pass has failed.
+    /// The number of replicas whose last compaction pass failed.
     pub blocked: u32,
 }
 
 impl CompactionFigures {
-    /// The figures of both together.
+    /// Merges two sets of statistics, summing the counts and keeping the larger ratio and age.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         Self {
@@ -33,7 +33,7 @@ impl CompactionFigures {
     }
 }
 
-/// What is counted of compaction.
+/// The counters and gauges of the log cleaner.
 #[derive(Debug, Default)]
 pub struct CompactionMetrics {
     passes: Counter,
@@ -51,33 +51,33 @@ impl CompactionMetrics {
         let (new, registry) = (Self::default(), registry.sub_registry_with_prefix("compaction"));
         registry.register("passes", "Passes that the cleaner has completed", new.passes.clone());
         registry.register_with_unit("read", "Bytes that the cleaner has read", Unit::Bytes, new.read.clone());
-        registry.register_with_unit("written", "Bytes that the cleaner has kept", Unit::Bytes, new.written.clone());
-        registry.register_with_unit("time", "Time of passes, with their pauses", Unit::Seconds, new.time.clone());
-        registry.register_with_unit("dirty", "Bytes of compacted logs not cleaned yet", Unit::Bytes, new.dirty.clone());
+        registry.register_with_unit("written", "Bytes that the cleaner has written", Unit::Bytes, new.written.clone());
+        registry.register_with_unit("time", "Time spent in passes, including pauses", Unit::Seconds, new.time.clone());
+        registry.register_with_unit("dirty", "Bytes awaiting compaction", Unit::Bytes, new.dirty.clone());
         registry.register("dirty_ratio_max", "The highest dirty ratio of a log", new.dirty_ratio.clone());
-        let what = "Age of the oldest record that is not cleaned";
+        let what = "Age of the oldest record that has not been compacted";
         registry.register_with_unit("oldest_dirty", what, Unit::Seconds, new.oldest_dirty.clone());
-        registry.register("blocked", "Logs whose cleaning waits for room or a repair", new.blocked.clone());
+        registry.register("blocked", "Logs whose compaction is waiting for disk space or a repair", new.blocked.clone());
         new
     }
 
-    /// Counts the bytes of one step of the cleaner.
+    /// Counts the bytes read and written by one step of the cleaner.
     pub fn stepped(&self, read: u64, written: u64) {
         self.read.inc_by(read);
         self.written.inc_by(written);
     }
 
-    /// Counts a pass that is complete.
+    /// Counts a completed compaction pass.
     pub fn passed(&self) {
         self.passes.inc();
     }
 
-    /// Counts the time of a pass.
+    /// Adds the duration of a compaction pass to the total.
     pub fn took(&self, time: Duration) {
         self.time.inc_by(time.as_secs_f64());
     }
 
-    /// Shows these figures from now on.
+    /// Updates the exported compaction gauges.
     pub fn show(&self, figures: CompactionFigures) {
         self.dirty.set(i64::try_from(figures.dirty_bytes).unwrap_or(i64::MAX));
         self.dirty_ratio.set(f64::from(figures.dirty_ratio) / 1e6);

@@ -1,6 +1,6 @@
-//! Consumer groups in `/metrics`: how far behind they are, by group and topic.
+//! The consumer group metrics, including lag by group and topic.
 //!
-//! All figures are handed in at once before each scrape. Names are labels, so the code that counts bounds their number.
+//! All values are updated together before each scrape. Group and topic names are used as labels, so the code that collects the values limits their number.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,29 +13,29 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
-/// How far a group has read one topic.
+/// The committed position and lag of one consumer group in one topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupPosition {
-    /// Partitions for which the group has committed an offset.
+    /// The number of partitions for which the group has committed an offset.
     pub partitions: u64,
-    /// The sum of these offsets.
+    /// The sum of the committed offsets.
     pub committed: u64,
-    /// Records that the group has not read, of those that still exist.
+    /// The total lag in records, excluding records that have already been deleted.
     pub lag: u64,
-    /// The same, for the partition with the most unread records.
+    /// The largest lag of any single partition, in records.
     pub lag_max: u64,
 }
 
-/// Figures of the groups that this broker coordinates.
+/// A snapshot of the metrics of the groups that this broker coordinates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupFigures {
-    /// How many groups are in each state.
+    /// The number of groups in each state.
     pub states: BTreeMap<String, u64>,
-    /// Members of all groups.
+    /// The total number of members in all groups.
     pub members: u64,
-    /// By group and topic.
+    /// The position and lag of each (group, topic) pair.
     pub positions: BTreeMap<(String, String), GroupPosition>,
-    /// Pairs of a group and a topic that `positions` had no room for.
+    /// The number of (group, topic) pairs omitted from `positions` because of the limits on count and name length.
     pub left_out: u64,
 }
 
@@ -50,13 +50,13 @@ impl Groups {
 
 const RECORDS: &str = "records";
 
-/// The metrics of each position: name, help, unit and value.
+/// The definition of a metric exported per (group, topic) pair: its name, help text, unit and accessor.
 type Column = (&'static str, &'static str, Option<&'static str>, fn(&GroupPosition) -> u64);
 const COLUMNS: [Column; 4] = [
-    ("group_lag", "Records that a group has not read of a topic, of those still there", Some(RECORDS), |it| it.lag),
-    ("group_lag_max", "The same, of the partition that has the most", Some(RECORDS), |it| it.lag_max),
+    ("group_lag", "Lag of a group in a topic, excluding deleted records", Some(RECORDS), |it| it.lag),
+    ("group_lag_max", "Largest lag of a group in any partition of a topic", Some(RECORDS), |it| it.lag_max),
     ("group_committed", "Sum of the offsets that a group has committed in a topic", Some(RECORDS), |it| it.committed),
-    ("group_committed_partitions", "Partitions of a topic that a group has committed offsets of", None, |it| {
+    ("group_committed_partitions", "Partitions of a topic for which a group has committed offsets", None, |it| {
         it.partitions
     }),
 ];
@@ -69,12 +69,14 @@ impl Collector for Groups {
         for (state, count) in &figures.states {
             gauge(*count).encode(groups.encode_family(&[("state", state.as_str())])?)?;
         }
+
         let mut single =
             |name, help, value| gauge(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?);
         single("group_members", "Members of all groups", figures.members)?;
         let what =
-            "Pairs of a group and a topic that are not shown, because there are too many or the name is too long";
+            "Group and topic pairs omitted from the metrics because there are too many or the group name is too long";
         single("group_topics_left_out", what, figures.left_out)?;
+
         for (name, help, unit, of) in COLUMNS {
             let unit = unit.map(|unit| Unit::Other(unit.to_owned()));
             let mut column = encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;

@@ -1,7 +1,6 @@
-//! Makes a request of OTLP from the text of `/metrics`.
+//! Builds an OTLP export request from the text output of `/metrics`.
 //!
-//! The registry shows its metrics only as text. Reading that has one merit: what is pushed cannot differ from what is
-//! scraped. Names stay whole, with unit and `_total`, so the same queries work for both.
+//! The registry exposes its metrics only as text. Parsing that text also guarantees that pushed and scraped metrics are identical. Names keep their unit and `_total` suffixes, so the same queries work for both.
 
 mod messages;
 
@@ -11,26 +10,27 @@ use super::resources::Origin;
 use crate::ids::Timestamp;
 use messages::{CUMULATIVE, Gauge, Histogram, HistogramDataPoint, KeyValue, Metric, NumberDataPoint, Sum};
 
-/// The times of each point, in nanoseconds since 1970.
+/// The start time and sample time of each data point, in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy)]
 struct Span {
     start: u64,
     now: u64,
 }
 
-/// Returns an `ExportMetricsServiceRequest` in protobuf, with all that `text` shows.
+/// Returns a protobuf-encoded `ExportMetricsServiceRequest` that contains all metrics in `text`.
 ///
 /// # Errors
-/// The first line that is not as `Metrics::encode` writes them.
+/// Fails on the first line that is not in the format written by `Metrics::encode`.
 pub fn request(text: &str, origin: &Origin, now: Timestamp) -> Result<Vec<u8>, String> {
     let nanos = |time: Timestamp| u64::try_from(time.0).unwrap_or(0).saturating_mul(1_000_000);
-    // The clock may have been set back.
+    // Clamp the start time to `now`, in case the clock was set back.
     let span = Span { start: nanos(origin.started.min(now)), now: nanos(now) };
     let mut metrics = Vec::new();
     for line in text.split('\n') {
-        read_line(&mut metrics, line, span).ok_or_else(|| format!("a metric cannot be read: {line}"))?;
+        read_line(&mut metrics, line, span).ok_or_else(|| format!("cannot parse the metric line: {line}"))?;
     }
     metrics.retain(has_points);
+
     let attributes = vec![
         KeyValue::new("service.name", "ottla"),
         KeyValue::new("service.namespace", &origin.cluster_name),
@@ -43,7 +43,7 @@ pub fn request(text: &str, origin: &Origin, now: Timestamp) -> Result<Vec<u8>, S
     Ok(messages::Request { resource_metrics: vec![all] }.encode_to_vec())
 }
 
-/// Returns how many points a collector has not taken, by its answer. Some answer with other bytes than OTLP's.
+/// Returns the number of data points that the collector rejected. Returns 0 if the response is not valid OTLP, as is the case with some collectors.
 #[must_use]
 pub fn rejected(answer: &[u8]) -> i64 {
     let partial = messages::Response::decode(answer).ok().and_then(|response| response.partial_success);
@@ -67,6 +67,7 @@ fn read_line(metrics: &mut Vec<Metric>, line: &str, span: Span) -> Option<()> {
         metrics.push(Metric { name: name.to_owned(), description: said.to_owned(), ..Metric::default() });
         return Some(());
     }
+
     let metric = metrics.last_mut()?;
     match (keyword, said) {
         ("TYPE", "gauge" | "info") => metric.gauge = Some(Gauge::default()),
@@ -100,7 +101,7 @@ fn add_sample(metric: &mut Metric, line: &str, span: Span) -> Option<()> {
     Some(())
 }
 
-/// The lines of one point stand together: its sum, its count, and its buckets in ascending order.
+/// Adds one sample line to a histogram. The lines of a data point are consecutive: the sum, the count, and then the buckets in ascending order.
 fn add_to_histogram(to: &mut Histogram, part: &str, attributes: Vec<KeyValue>, value: &str, span: Span) -> Option<()> {
     if part == "_sum" {
         let (start_time_unix_nano, time_unix_nano, sum) = (span.start, span.now, Some(value.parse().ok()?));
@@ -119,13 +120,13 @@ fn add_to_histogram(to: &mut Histogram, part: &str, attributes: Vec<KeyValue>, v
         return Some(());
     }
     let bound: f64 = attributes.into_iter().find(|label| label.key == "le")?.value?.string_value?.parse().ok()?;
-    // A bucket of the text includes those below it; one of OTLP does not.
+    // OpenMetrics buckets are cumulative, but OTLP buckets are not.
     point.bucket_counts.push(count.checked_sub(point.bucket_counts.iter().sum())?);
     point.explicit_bounds.extend(bound.is_finite().then_some(bound));
     Some(())
 }
 
-/// Splits what follows a sample's name into its labels and its value.
+/// Splits the text after a sample's name into its labels and its value.
 fn labels(mut rest: &str) -> Option<(Vec<KeyValue>, &str)> {
     let mut labels = Vec::new();
     while let Some(inside) = rest.strip_prefix(['{', ',']).filter(|inside| !inside.starts_with('}')) {

@@ -1,6 +1,6 @@
-//! What a broker remembers of its last hour: rates, the lag of its groups, and slow requests.
+//! The broker's metrics history for the last hour: rates, consumer lag and slow requests.
 //!
-//! It is kept in memory only, in rings of a fixed size. Clients get it through DescribeConfigs.
+//! The history is kept only in memory, in fixed-size ring buffers. Clients read it through DescribeConfigs.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,57 +9,57 @@ use serde::{Deserialize, Serialize};
 use super::groups::GroupFigures;
 use crate::sync::Mutex;
 
-/// For how long a sample is kept.
+/// How long a sample is kept, in milliseconds.
 pub const KEPT_MS: i64 = 3_600_000;
-/// The key of a broker's configs that is answered with its [`Report`].
+/// The broker config key for which DescribeConfigs returns the broker's [`Report`].
 pub const REPORT_KEY: &str = "ottla.report";
-/// With a group's name behind it, the key that is answered with the group's [`LagSample`]s.
+/// The prefix of the config keys for which DescribeConfigs returns a group's [`LagSample`]s. The group name follows the prefix.
 pub const LAG_KEY: &str = "ottla.lag.";
 
-/// Samples in one series. The broker takes fewer in an hour; this holds even if its clock stands still.
+/// The maximum number of samples per series. An hour normally yields fewer, but this limit also bounds memory if the clock stalls.
 const SAMPLES_MAX: usize = 400;
 const SLOW_MAX: usize = 100;
 const GROUPS_MAX: usize = 2000;
 
-/// What a broker tells about itself.
+/// A broker's version, start time and recent activity.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// The version of its program.
+    /// The Ottla version that the broker runs.
     pub version: String,
-    /// Its time of day when it answered, in milliseconds since the epoch.
+    /// The broker's wall-clock time when it created the report, in milliseconds since the Unix epoch.
     pub time_ms: i64,
-    /// When it started.
+    /// The time the broker started, in milliseconds since the Unix epoch.
     pub started_ms: i64,
-    /// Its rates, oldest first.
+    /// The rate samples, oldest first.
     pub rates: Vec<Rates>,
-    /// Its latest slow requests, oldest first.
+    /// The most recent slow requests, oldest first.
     pub slow: Vec<SlowRequest>,
 }
 
-/// What happened each second, on average since the sample before.
+/// The average rates per second since the previous sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rates {
-    /// When the sample was taken.
+    /// The time of the sample, in milliseconds since the Unix epoch.
     pub time_ms: i64,
-    /// Bytes of record batches from producers.
+    /// Bytes of record batches received from producers per second.
     pub produced_bytes: f64,
-    /// Bytes of record batches to consumers.
+    /// Bytes of record batches sent to consumers per second.
     pub fetched_bytes: f64,
-    /// Requests of all kinds.
+    /// Requests per second, across all APIs.
     pub requests: f64,
 }
 
-/// A request whose answer took long.
+/// A request that took unusually long to handle.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlowRequest {
-    /// When it was answered.
+    /// The time of the response, in milliseconds since the Unix epoch.
     pub time_ms: i64,
-    /// Its API.
+    /// The name of the request's API.
     pub api: String,
-    /// From its last byte read to its response being ready.
+    /// The time from reading the request's last byte until its response was ready, in milliseconds.
     pub took_ms: u64,
     /// The client's address.
     pub address: String,
@@ -67,19 +67,19 @@ pub struct SlowRequest {
     pub principal: String,
 }
 
-/// How far a group was behind.
+/// A sample of a consumer group's total lag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LagSample {
-    /// When the sample was taken.
+    /// The time of the sample, in milliseconds since the Unix epoch.
     pub time_ms: i64,
-    /// Records that the group had not read.
+    /// The number of records that the group had not consumed.
     pub lag: u64,
-    /// The partitions that were counted.
+    /// The number of partitions included in `lag`.
     pub partitions: u64,
 }
 
-/// The counters from which [`Rates`] are made.
+/// The cumulative counters from which [`Rates`] are computed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Totals {
     pub(super) produced_bytes: u64,
@@ -87,7 +87,7 @@ pub(super) struct Totals {
     pub(super) requests: u64,
 }
 
-/// The rings.
+/// The ring buffers that hold the last hour of samples.
 #[derive(Debug, Default)]
 pub struct History(Mutex<Rings>);
 
@@ -107,18 +107,18 @@ fn push<T>(ring: &mut VecDeque<T>, item: T, max: usize) {
     ring.push_back(item);
 }
 
-/// Whether a sample is kept. One from the future is left from before the clock was set back.
+/// Returns whether a sample is recent enough to keep. A sample dated in the future is dropped, because it was taken before the clock was set back.
 fn is_recent(time_ms: i64, now_ms: i64) -> bool {
     (0..=KEPT_MS).contains(&now_ms.saturating_sub(time_ms))
 }
 
 impl History {
-    /// Notes when the broker has started.
+    /// Records the time at which the broker started.
     pub fn begin(&self, now_ms: i64) {
         self.0.lock().started_ms = now_ms;
     }
 
-    /// Takes a sample of the counters, `seconds` after the one before.
+    /// Records a rate sample from the current counter values. `seconds` is the time since the previous sample.
     pub(super) fn note_totals(&self, now_ms: i64, seconds: f64, totals: Totals) {
         let mut rings = self.0.lock();
         let Some(last) = rings.last.replace(totals).filter(|_| seconds > 0.0) else { return };
@@ -130,7 +130,7 @@ impl History {
         push(&mut rings.rates, rates, SAMPLES_MAX);
     }
 
-    /// Takes a sample of each group's lag.
+    /// Records a sample of each group's lag.
     pub fn note_lags(&self, now_ms: i64, figures: &GroupFigures) {
         let mut sums: BTreeMap<&str, LagSample> = BTreeMap::new();
         for ((group, _), position) in &figures.positions {
@@ -138,13 +138,14 @@ impl History {
             sum.lag = sum.lag.saturating_add(position.lag);
             sum.partitions += position.partitions;
         }
+
         let lags = &mut self.0.lock().lags;
         lags.retain(|_, ring| {
             ring.retain(|sample| is_recent(sample.time_ms, now_ms));
             !ring.is_empty()
         });
         if lags.len() + sums.len() > GROUPS_MAX {
-            // Groups that have gone make room for those that are here.
+            // Evict groups that are missing from this sample, to make space for the current ones.
             lags.retain(|group, _| sums.contains_key(group.as_str()));
         }
         for (group, sample) in sums {
@@ -152,12 +153,12 @@ impl History {
         }
     }
 
-    /// Notes a slow request.
+    /// Records a slow request.
     pub fn note_slow(&self, request: SlowRequest) {
         push(&mut self.0.lock().slow, request, SLOW_MAX);
     }
 
-    /// Returns all but the lags.
+    /// Returns the broker's report, which contains all of the history except for consumer lag.
     #[must_use]
     pub fn report(&self, now_ms: i64) -> Report {
         let rings = self.0.lock();
@@ -170,7 +171,7 @@ impl History {
         }
     }
 
-    /// Returns a group's lag while this broker coordinated it, oldest first.
+    /// Returns the lag samples taken while this broker was the group's coordinator, oldest first.
     #[must_use]
     pub fn lag(&self, group: &str) -> Vec<LagSample> {
         self.0.lock().lags.get(group).into_iter().flatten().copied().collect()

@@ -1,5 +1,4 @@
-//! The broker itself in `/metrics`: which one it is, its data disk, its pushes, and its process under the names that
-//! Prometheus's libraries give to any process.
+//! The metrics that describe the broker itself: its identity, data disk, OTLP pushes and process. Process metrics use the standard names of the Prometheus client libraries.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,48 +14,48 @@ use prometheus_client::registry::{Registry, Unit};
 use crate::ids::{BrokerId, Timestamp};
 use crate::sync::Mutex;
 
-/// The broker that metrics are of.
+/// The identity of the broker that the metrics describe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Its id.
+    /// The broker id.
     pub broker: BrokerId,
-    /// Its cluster's id.
+    /// The cluster id.
     pub cluster_id: String,
-    /// Its cluster's name.
+    /// The cluster name.
     pub cluster_name: String,
-    /// When it began to count.
+    /// The time at which the broker started collecting metrics.
     pub started: Timestamp,
 }
 
-/// Figures of the data disk.
+/// A snapshot of the data disk metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskFigures {
-    /// The size of its file system.
+    /// The total size of the file system, in bytes.
     pub size_bytes: u64,
-    /// What the broker may still take of it.
+    /// The free space available to the broker, in bytes.
     pub free_bytes: u64,
-    /// The size of all served logs.
+    /// The total size of the logs of all online partitions, in bytes.
     pub log_bytes: u64,
-    /// Ranges of them that are known to be damaged, and are not mended.
+    /// The number of known corrupt ranges that have not been repaired.
     pub damaged_ranges: u64,
 }
 
-/// Figures of the process.
+/// A snapshot of the process metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessFigures {
-    /// Its time on CPUs, in the kernel too.
+    /// The total user and system CPU time.
     pub cpu: Duration,
-    /// Its pages in memory, those of mapped logs among them.
+    /// The resident memory in bytes, including memory-mapped log segments.
     pub resident_bytes: u64,
-    /// Those of them that are of no file: the kernel cannot drop them.
+    /// The resident memory in bytes that is not backed by a file, which the kernel therefore cannot drop.
     pub anonymous_bytes: u64,
-    /// Its address space.
+    /// The size of the virtual address space, in bytes.
     pub virtual_bytes: u64,
-    /// Its threads.
+    /// The number of threads.
     pub threads: u64,
-    /// Its open descriptors.
+    /// The number of open file descriptors.
     pub open_files: u64,
-    /// How many it may have.
+    /// The limit on open file descriptors.
     pub files_max: u64,
 }
 
@@ -77,22 +76,22 @@ impl Resources {
         let mut of_process = Registry::with_prefix("process");
         of_process.register_collector(Box::new(Arc::clone(&process)));
         registry.register_collector(Box::new(Arc::clone(&disk)));
-        registry.register("otlp_pushes", "Pushes to admin.otlp that have ended", pushes.clone());
-        registry.register("otlp_pushes_failed", "Those of them that have failed", pushes_failed.clone());
+        registry.register("otlp_pushes", "Pushes to admin.otlp, successful or not", pushes.clone());
+        registry.register("otlp_pushes_failed", "Failed pushes to admin.otlp", pushes_failed.clone());
         Self { origin: None, disk, process, of_process, pushes, pushes_failed }
     }
 
     pub(super) fn set_origin(&mut self, registry: &mut Registry, origin: Origin) {
         let labels = vec![("broker_id", origin.broker.0.to_string()), ("cluster_id", origin.cluster_id.clone())];
-        registry.register("broker", "This broker and its cluster", Info::new(labels));
+        registry.register("broker", "Broker id and cluster id of this broker", Info::new(labels));
         let since_1970 = Duration::from_millis(u64::try_from(origin.started.0).unwrap_or(0));
         let started = ConstGauge::new(since_1970.as_secs_f64());
-        self.of_process.register_with_unit("start_time", "When the broker started", Unit::Seconds, started);
+        self.of_process.register_with_unit("start_time", "Start time since the Unix epoch", Unit::Seconds, started);
         self.origin = Some(origin);
     }
 }
 
-/// Figures that are not shown before they are known: a disk of no size would raise an alarm.
+/// Metric values that are not exported until they are first collected, because a disk size of zero would trigger alerts.
 #[derive(Debug, Default)]
 pub(super) struct Known<T>(Mutex<Option<T>>);
 
@@ -102,7 +101,7 @@ impl<T> Known<T> {
     }
 }
 
-/// The name without its unit, the help, whether it counts bytes, and the value.
+/// One gauge: its name without the unit, its help text, whether its unit is bytes, and its value.
 type Row = (&'static str, &'static str, bool, u64);
 
 fn encode_gauges(encoder: &mut DescriptorEncoder<'_>, rows: &[Row]) -> fmt::Result {
@@ -118,9 +117,9 @@ impl Collector for Known<DiskFigures> {
         let Some(disk) = *self.0.lock() else { return Ok(()) };
         let rows = [
             ("disk_size", "Size of the file system of the data directory", true, disk.size_bytes),
-            ("disk_free", "What the broker may still take of it", true, disk.free_bytes),
-            ("log_size", "Size of the logs that are served here", true, disk.log_bytes),
-            ("log_damaged_ranges", "Ranges of these logs that are damaged now", false, disk.damaged_ranges),
+            ("disk_free", "Free disk space available to the broker", true, disk.free_bytes),
+            ("log_size", "Total size of the online logs on this broker", true, disk.log_bytes),
+            ("log_damaged_ranges", "Corrupt log ranges that have not been repaired", false, disk.damaged_ranges),
         ];
         encode_gauges(&mut encoder, &rows)
     }
@@ -130,14 +129,14 @@ impl Collector for Known<ProcessFigures> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(process) = *self.0.lock() else { return Ok(()) };
         let cpu = ConstCounter::new(process.cpu.as_secs_f64());
-        cpu.encode(encoder.encode_descriptor("cpu", "Time on CPUs", Some(&Unit::Seconds), cpu.metric_type())?)?;
+        cpu.encode(encoder.encode_descriptor("cpu", "Total CPU time", Some(&Unit::Seconds), cpu.metric_type())?)?;
         let rows = [
-            ("resident_memory", "Pages in memory, those of mapped logs among them", true, process.resident_bytes),
-            ("resident_memory_anon", "Pages in memory that are of no file", true, process.anonymous_bytes),
+            ("resident_memory", "Resident memory, including memory-mapped logs", true, process.resident_bytes),
+            ("resident_memory_anon", "Resident memory that is not backed by a file", true, process.anonymous_bytes),
             ("virtual_memory", "Size of the address space", true, process.virtual_bytes),
             ("threads", "Threads", false, process.threads),
             ("open_fds", "Open file descriptors", false, process.open_files),
-            ("max_fds", "The limit of open file descriptors", false, process.files_max),
+            ("max_fds", "Maximum number of open file descriptors", false, process.files_max),
         ];
         encode_gauges(&mut encoder, &rows)
     }

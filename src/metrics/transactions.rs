@@ -1,4 +1,4 @@
-//! Transactions in `/metrics`. All figures are handed in at once before each scrape.
+//! The transaction metrics. All values are updated together before each scrape.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,18 +11,18 @@ use prometheus_client::registry::Unit;
 
 use crate::sync::Mutex;
 
-/// Figures of the transactions that this broker coordinates, and of the partitions that it leads.
+/// A snapshot of the metrics of the transactions that this broker coordinates and the partitions that it leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionFigures {
-    /// Transactional ids.
+    /// The number of transactional ids.
     pub ids: usize,
-    /// Transactions that are ongoing, or owed markers.
+    /// The number of transactions that are ongoing or still have markers to write.
     pub open: usize,
-    /// The age of the oldest of them.
+    /// The age of the oldest open transaction.
     pub oldest_age: Duration,
-    /// The most offsets between a partition's last stable offset and its high watermark.
+    /// The largest gap between a partition's last stable offset and its high watermark.
     pub lag_max: i64,
-    /// The longest time for which one transaction has held a partition's last stable offset.
+    /// The longest time for which a single open transaction has held back a partition's last stable offset.
     pub held_max: Duration,
 }
 
@@ -44,11 +44,11 @@ impl Collector for Transactions {
             gauge.encode(encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?)
         };
         show("transactions_ids", "Transactional ids that this broker coordinates", None, &count(ids))?;
-        show("transactions_open", "Transactions that are ongoing, or owed markers", None, &count(open))?;
+        show("transactions_open", "Transactions that are ongoing or still have markers to write", None, &count(open))?;
         show("transactions_oldest_age", "Age of the oldest open transaction", Some(Unit::Seconds), &time(oldest_age))?;
-        let what = "How far the last stable offset is behind the high watermark, at most, in partitions led here";
+        let what = "Largest gap between last stable offset and high watermark in partitions led by this broker";
         show("last_stable_lag_max", what, Some(Unit::Other("records".to_owned())), &ConstGauge::new(lag_max))?;
-        let what = "For how long one transaction has held the last stable offset, at most, in partitions led here";
+        let what = "Longest time a transaction has held back the last stable offset in partitions led by this broker";
         show("last_stable_held_max", what, Some(Unit::Seconds), &time(held_max))
     }
 }

@@ -1,13 +1,13 @@
-//! The messages of OTLP's metrics service, version 1, with the fields that the broker uses.
+//! The protobuf messages of the OTLP v1 metrics service, limited to the fields that the broker uses.
 //!
-//! The member of a `oneof` is an optional field here: on the wire the two are the same.
+//! Members of a `oneof` are declared as optional fields, which have the same wire encoding.
 
 use prost::Message;
 
-/// `AGGREGATION_TEMPORALITY_CUMULATIVE`
+/// The OTLP enum value `AGGREGATION_TEMPORALITY_CUMULATIVE`.
 pub(super) const CUMULATIVE: i32 = 2;
 
-/// `ExportMetricsServiceRequest`
+/// The OTLP message `ExportMetricsServiceRequest`.
 #[derive(Message)]
 pub(super) struct Request {
     #[prost(message, repeated, tag = "1")]
@@ -124,7 +124,7 @@ pub(super) struct HistogramDataPoint {
     pub attributes: Vec<KeyValue>,
 }
 
-/// `ExportMetricsServiceResponse`
+/// The OTLP message `ExportMetricsServiceResponse`.
 #[derive(Message)]
 pub(super) struct Response {
     #[prost(message, optional, tag = "1")]
