@@ -1,6 +1,6 @@
-//! Moves that no client asks for: away from drained brokers, and to brokers that hold fewer replicas than others.
+//! Automatic reassignments, which move replicas off draining brokers and even out replica counts across brokers.
 //!
-//! Only a few run at a time: each copies a replica, and may leave its partition without a leader for a moment.
+//! Only a few reassignments run at a time, because each copies a replica and may leave its partition briefly leaderless.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,25 +9,26 @@ use super::record::Record;
 use super::state::Controller;
 use crate::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, ReplicaId};
 
-/// The most partitions that move at a time.
+/// The maximum number of concurrent reassignments that the balancer allows.
 pub const MOVES_AT_ONCE: usize = 8;
-/// By how much the replica counts of two brokers must differ for moves to begin, and for them to go on.
+/// Rebalancing starts when the replica counts of two brokers differ by at least this much.
 const IMBALANCE_TO_START: usize = 3;
+/// Once started, rebalancing continues while the replica counts of two brokers differ by at least this much.
 const IMBALANCE_TO_CONTINUE: usize = 2;
 
-/// Which brokers are there, as the caller has seen them.
+/// Broker availability, as observed by the caller.
 #[derive(Clone, Debug, Default)]
 pub struct Availability {
-    /// Brokers that have been alive for a while.
+    /// Brokers that have been continuously online for some time.
     pub steady: BTreeSet<BrokerId>,
-    /// Brokers that have been away for long: replicas that were moving to them go elsewhere.
+    /// Brokers that have been offline for a long time. Replicas that were being moved to them are placed elsewhere.
     pub lost: BTreeSet<BrokerId>,
 }
 
-/// How many replicas each broker holds and leads while moves are chosen.
+/// Tracks each broker's replica count and preferred leader count while reassignments are planned.
 struct Loads<'a> {
     controller: &'a Controller,
-    /// Brokers that may get replicas.
+    /// The brokers that may receive replicas.
     targets: BTreeSet<BrokerId>,
     held: BTreeMap<BrokerId, usize>,
     led: BTreeMap<BrokerId, usize>,
@@ -36,7 +37,7 @@ struct Loads<'a> {
 }
 
 impl Controller {
-    /// The moves that are due: away from drained brokers and, with `evens_out`, from those that hold more than others.
+    /// Plans the next reassignments. Replicas are moved off draining brokers and, if `evens_out` is set, off brokers that host more replicas than others.
     #[must_use]
     pub fn decide_moves(&self, presence: &Availability, evens_out: bool) -> Vec<Record> {
         let is_under_way = |id: &PartitionId| {
@@ -51,6 +52,7 @@ impl Controller {
         if room == 0 || !(self.may_drain() || evens_out && self.is_uneven(&takers, worth)) {
             return Vec::new();
         }
+
         let mut loads = Loads::of(self, takers);
         for (id, replicas, is_internal) in self.partitions() {
             if loads.records.len() == room {
@@ -58,6 +60,7 @@ impl Controller {
             }
             loads.drain(id, replicas, is_internal, presence);
         }
+
         if evens_out {
             let worth =
                 if under_way == 0 && loads.records.is_empty() { IMBALANCE_TO_START } else { IMBALANCE_TO_CONTINUE };
@@ -66,19 +69,19 @@ impl Controller {
         loads.records
     }
 
-    /// Whether a replica may have to leave a drained broker, or one that was to get it: a full search is needed then.
+    /// Returns whether a draining broker may still host a replica or be involved in a reassignment, in which case all partitions must be scanned.
     fn may_drain(&self) -> bool {
         let mut drained = self.brokers.keys().filter(|broker| self.is_draining(**broker)).peekable();
         drained.peek().is_some() && (!self.moving.is_empty() || drained.any(|broker| self.held.contains_key(broker)))
     }
 
-    /// Whether the replica counts of two of these brokers differ by at least `worth`.
+    /// Returns whether the replica counts of any two brokers in `among` differ by at least `worth`.
     fn is_uneven(&self, among: &BTreeSet<BrokerId>, worth: usize) -> bool {
         let held = || among.iter().map(|broker| self.held.get(broker).copied().unwrap_or(0));
         held().max().unwrap_or(0) >= held().min().unwrap_or(0) + worth
     }
 
-    /// Counts replicas that brokers are to have from now on, or no longer.
+    /// Updates the per-broker replica counts: adds `replicas` if `are_new` is set, and subtracts them otherwise.
     pub(super) fn count_held<'a>(&mut self, replicas: impl IntoIterator<Item = &'a ReplicaId>, are_new: bool) {
         for replica in replicas {
             let held = self.held.entry(replica.broker).or_default();
@@ -89,7 +92,7 @@ impl Controller {
         }
     }
 
-    /// All partitions, with their replicas, and whether their topic is internal.
+    /// Iterates over all partitions, yielding each one's ID, its replicas, and whether its topic is internal.
     fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Vec<ReplicaId>, bool)> {
         self.topics().flat_map(|topic| {
             let id = |at| PartitionId { topic: topic.id, partition: PartitionIndex(at) };
@@ -117,7 +120,7 @@ impl<'a> Loads<'a> {
         Self { controller, targets: takers, held, led, next: controller.next_incarnation, records: Vec::new() }
     }
 
-    /// Replaces replicas on drained brokers, and those that were moving to a broker that cannot take them.
+    /// Replaces a partition's replicas on draining brokers, including new replicas whose destination broker can no longer accept them.
     fn drain(&mut self, id: PartitionId, replicas: &[ReplicaId], is_internal: bool, presence: &Availability) {
         let moving = self.controller.pending_move(id);
         let leaves = |broker: BrokerId| self.controller.is_draining(broker);
@@ -131,6 +134,7 @@ impl<'a> Loads<'a> {
         if !replicas.iter().any(goes) {
             return;
         }
+
         let mut wanted: Vec<ReplicaId> = Vec::new();
         let mut stays: Vec<ReplicaId> = replicas.iter().filter(|replica| !goes(replica)).copied().collect();
         let going: BTreeSet<ReplicaId> = replicas.iter().filter(|replica| goes(replica)).copied().collect();
@@ -145,7 +149,7 @@ impl<'a> Loads<'a> {
                     stays.push(taken);
                     wanted.push(taken);
                 }
-                // Internal topics make do with fewer replicas.
+                // Internal topics may shrink to fewer replicas when no other broker is available.
                 None if is_internal && !stays.is_empty() => {}
                 None => return,
             }
@@ -153,7 +157,7 @@ impl<'a> Loads<'a> {
         self.records.push(Record::ReplicasChanged { partition: id, replicas: wanted });
     }
 
-    /// The best broker for another replica: on a rack of its own if there is one, and with the fewest replicas.
+    /// Selects the broker for a new replica alongside the replicas in `beside`. Prefers the rack with the fewest of those replicas, then the least loaded broker.
     fn taker(&self, beside: &[ReplicaId], leads: bool) -> Option<BrokerId> {
         let is_free = |broker: &BrokerId| beside.iter().all(|replica| replica.broker != *broker);
         let free = self.targets.iter().copied().filter(is_free);
@@ -163,13 +167,13 @@ impl<'a> Loads<'a> {
         })
     }
 
-    /// How many of these replicas are on a broker's rack.
+    /// Returns how many of the replicas in `beside` are on the same rack as `broker`.
     fn neighbours(&self, broker: BrokerId, beside: &[ReplicaId]) -> usize {
         let Some(rack) = self.controller.rack(broker) else { return 0 };
         beside.iter().filter(|replica| self.controller.rack(replica.broker) == Some(rack)).count()
     }
 
-    /// Moves a replica, and returns the one that `to` gets: the one that it still has, or else a new one.
+    /// Accounts for moving a replica from broker `from` to broker `to`. Returns the destination replica, reusing one that `to` still hosts for this partition if possible.
     fn give(&mut self, id: PartitionId, from: BrokerId, to: BrokerId, leads: bool) -> ReplicaId {
         let pass = |counts: &mut BTreeMap<BrokerId, usize>| {
             counts.entry(from).and_modify(|count| *count -= 1);
@@ -179,6 +183,7 @@ impl<'a> Loads<'a> {
         if leads {
             pass(&mut self.led);
         }
+
         let present = self.controller.in_group(id).into_iter().find(|replica| replica.broker == to);
         present.unwrap_or_else(|| {
             let incarnation = self.next;
@@ -187,7 +192,7 @@ impl<'a> Loads<'a> {
         })
     }
 
-    /// Moves replicas from brokers that hold most to those that hold least, until all hold about as many.
+    /// Moves replicas from the most loaded brokers to the least loaded ones until the replica counts are roughly equal.
     fn even_out(&mut self, room: usize, worth: usize) {
         let taken: BTreeSet<PartitionId> = self.records.iter().filter_map(partition_of).collect();
         let mut worth = worth;
@@ -197,6 +202,7 @@ impl<'a> Loads<'a> {
             .map(|(id, replicas, _)| (id, replicas))
             .filter(|(id, _)| self.controller.pending_move(*id).is_none() && !taken.contains(id))
             .collect();
+
         while self.records.len() < room {
             let Some((chosen, at, to)) = self.choose(&still, worth) else { return };
             let (id, replicas) = still.swap_remove(chosen);
@@ -207,7 +213,7 @@ impl<'a> Loads<'a> {
         }
     }
 
-    /// The next replica to move: its partition's index in the list, its own index there, and the broker that gets it.
+    /// Selects the next replica to move. Returns the index into `partitions`, the index into that partition's replica list, and the destination broker.
     fn choose(&self, partitions: &[(PartitionId, &Vec<ReplicaId>)], worth: usize) -> Option<(usize, usize, BrokerId)> {
         let mut by_held: Vec<BrokerId> = self.targets.iter().copied().collect();
         by_held.sort_by_key(|broker| (self.held[broker], *broker));
@@ -230,7 +236,7 @@ impl<'a> Loads<'a> {
         from: BrokerId,
         to: BrokerId,
     ) -> Option<(usize, usize)> {
-        // The leadership moves along where that evens out leaderships, too.
+        // Prefer to move a preferred leader replica if doing so also evens out the leader counts.
         let wants_lead = self.led[&from] > self.led[&to];
         let fits = |(nth, (_, replicas)): (usize, &(PartitionId, &Vec<ReplicaId>))| {
             let at = replicas.iter().position(|replica| replica.broker == from)?;

@@ -11,7 +11,7 @@ use crate::machine::{Committed, Machine, Payload};
 
 const DEFAULTS: TopicDefaults = TopicDefaults { partitions: 2, replication_factor: 1 };
 
-/// A cluster whose entries are applied one after the other.
+/// A test cluster that applies controller entries sequentially.
 struct Cluster {
     state: Controller,
     index: u64,
@@ -68,7 +68,7 @@ impl Cluster {
         }
     }
 
-    /// Runs moves until none is due, and returns how many.
+    /// Runs reassignments until none is needed, and returns how many ran.
     fn run(&mut self, presence: &Availability, evens_out: bool) -> usize {
         let mut moves = 0;
         loop {
@@ -78,9 +78,9 @@ impl Cluster {
             }
             assert!(records.len() <= MOVES_AT_ONCE);
             moves += records.len();
-            assert!(moves < 10_000, "it never ends");
+            assert!(moves < 10_000, "rebalancing does not terminate");
             self.apply(&records);
-            assert_eq!(self.state.all_moving().count(), records.len(), "each is on its way");
+            assert_eq!(self.state.all_moving().count(), records.len(), "every reassignment is in progress");
             self.settle();
         }
     }
@@ -101,12 +101,12 @@ fn a_new_broker_takes_its_share_of_replicas_and_of_leaders() {
     let mut cluster = Cluster::new(3);
     cluster.topic("orders", 60, 3);
     let before = cluster.all();
-    assert_eq!(cluster.run(&before, true), 0, "three brokers hold all alike");
+    assert_eq!(cluster.run(&before, true), 0, "three brokers are already balanced");
     cluster.join(4, "");
-    assert_eq!(cluster.run(&before, true), 0, "it has not been there for a while");
+    assert_eq!(cluster.run(&before, true), 0, "the new broker has not been online long enough");
     let all = cluster.all();
-    assert_eq!(cluster.state.decide_moves(&all, false).len(), 0, "it was turned off");
-    assert_eq!(cluster.run(&all, true), 45, "no more than its share is moved");
+    assert_eq!(cluster.state.decide_moves(&all, false).len(), 0, "balancing is disabled");
+    assert_eq!(cluster.run(&all, true), 45, "only the new broker's share of replicas moves");
     assert_eq!(cluster.held(), [(1, 45), (2, 45), (3, 45), (4, 45)].into());
     assert!(cluster.led().values().all(|led| (12..=18).contains(led)), "{:?}", cluster.led());
 }
@@ -128,7 +128,7 @@ fn a_drained_broker_gives_everything_away_and_gets_nothing_new() {
     cluster.topic("single", 8, 1);
     cluster.drain(1, true).unwrap();
     let away = Availability { steady: [2, 3, 4].map(BrokerId).into(), lost: [BrokerId(1)].into() };
-    assert!(cluster.run(&away, true) > 0, "also when it is gone");
+    assert!(cluster.run(&away, true) > 0, "an offline broker can be drained");
     assert_eq!(cluster.state.partitions_with(BrokerId(1)), 0);
     let held = cluster.held();
     assert!([2, 3, 4].iter().all(|broker| held[broker].abs_diff(128 / 3) <= 1), "{held:?}");
@@ -147,7 +147,7 @@ fn a_drained_broker_gives_everything_away_and_gets_nothing_new() {
     cluster.drain(1, false).unwrap();
     let all = cluster.all();
     cluster.run(&all, true);
-    assert!(cluster.held()[&1] > 30, "it takes its share again: {:?}", cluster.held());
+    assert!(cluster.held()[&1] > 30, "the broker receives replicas again: {:?}", cluster.held());
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn who_cannot_be_done_without_is_not_drained() {
     assert!(refused.message.contains("orders"), "{}", refused.message);
     let odd = (DRAIN.to_owned(), Change::Set(Some("perhaps".to_owned())));
     assert!(cluster.state.decide_alter_configs(Resource::Broker(BrokerId(1)), std::slice::from_ref(&odd)).is_err());
-    assert!(cluster.state.decide_alter_configs(Resource::AllBrokers, &[odd]).is_err(), "not all at once");
+    assert!(cluster.state.decide_alter_configs(Resource::AllBrokers, &[odd]).is_err(), "draining is per broker");
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn the_clusters_own_topics_make_do_with_the_brokers_that_are_left() {
     let all = cluster.all();
     cluster.run(&all, true);
     assert_eq!(cluster.held(), [(1, 16), (2, 0), (3, 16)].into());
-    assert_eq!(cluster.state.decide_replicate_internal(|_| true), [], "they are not raised again while it is drained");
+    assert_eq!(cluster.state.decide_replicate_internal(|_| true), [], "no replicas are added during the drain");
     cluster.drain(2, false).unwrap();
     assert_eq!(cluster.state.decide_replicate_internal(|_| true).len(), 16);
 }
@@ -191,7 +191,7 @@ fn what_was_on_its_way_to_a_broker_that_is_lost_goes_elsewhere() {
     let other = if target == off[0] { off[1] } else { off[0] };
     let mut presence = cluster.all();
     presence.steady.remove(&BrokerId(target));
-    assert_eq!(cluster.state.decide_moves(&presence, true), [], "it may come back in a moment");
+    assert_eq!(cluster.state.decide_moves(&presence, true), [], "the target broker may come back soon");
     presence.lost.insert(BrokerId(target));
     let records = cluster.state.decide_moves(&presence, true);
     cluster.apply(&records);
@@ -231,22 +231,22 @@ fn a_broker_is_removed_when_it_is_empty() {
     assert_eq!(remove(&cluster, 9, false).unwrap_err().kind, Kind::UnknownBroker);
     assert!(remove(&cluster, 1, false).unwrap_err().message.contains("4 partition"));
     cluster.apply(&[Record::BrokerRemoved { broker: BrokerId(1) }]);
-    assert!(cluster.state.broker(BrokerId(1)).is_some(), "whatever a proposer says");
+    assert!(cluster.state.broker(BrokerId(1)).is_some(), "a broker with replicas is never removed");
     cluster.drain(1, true).unwrap();
     let records = cluster.state.decide_moves(&cluster.all(), false);
     cluster.apply(&records);
-    assert_eq!(remove(&cluster, 1, true).unwrap_err().kind, Kind::Limit, "its replicas are on their way");
+    assert_eq!(remove(&cluster, 1, true).unwrap_err().kind, Kind::Limit, "reassignments are still in progress");
     cluster.settle();
     let removed = remove(&cluster, 1, true).unwrap();
     cluster.apply(&[removed]);
     assert!(cluster.state.broker(BrokerId(1)).is_none() && !cluster.state.is_draining(BrokerId(1)));
-    // The broker joins anew.
+    // The removed broker joins again.
     cluster.join(1, "");
     assert!(remove(&cluster, 1, true).unwrap_err().message.contains("running"));
     let removed = remove(&cluster, 1, false).unwrap();
     cluster.apply(&[removed]);
     let mut alone = Cluster::new(1);
-    assert!(remove(&alone, 1, false).unwrap_err().message.contains("only one"));
+    assert!(remove(&alone, 1, false).unwrap_err().message.contains("no other broker"));
     alone.apply(&[Record::BrokerRemoved { broker: BrokerId(1) }]);
     assert!(alone.state.broker(BrokerId(1)).is_some());
 }

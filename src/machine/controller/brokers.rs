@@ -1,4 +1,4 @@
-//! Decisions about the cluster itself: its founding, its brokers, and the ids that it hands out.
+//! Cluster-level decisions: bootstrapping the cluster, adding and removing brokers, and allocating IDs.
 
 use std::ops::Range;
 
@@ -9,20 +9,20 @@ use super::refusal::{Kind, Refusal};
 use super::state::{Controller, PRODUCER_ID_BLOCK};
 use crate::ids::{BrokerId, Incarnation, PartitionId, ProducerId, ReplicaId};
 
-/// How a broker joins the cluster.
+/// The outcome of a broker's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joining {
-    /// The records to propose; none for a broker that comes back as it was.
+    /// The records to propose. Empty if the broker rejoins with nothing changed.
     pub records: Vec<Record>,
-    /// Whether the broker was known with another data directory, and so has lost all its replicas.
+    /// Whether the broker was registered with a different data directory, which means that it has lost all its replicas.
     pub has_lost_data: bool,
 }
 
-/// The incarnation of the founder's replica of the controller's group; later ones are greater.
+/// The incarnation of the bootstrap broker's replica in the controller's Raft group. All later incarnations are greater.
 pub const FOUNDER: Incarnation = Incarnation(1);
 
 impl Controller {
-    /// Gives a cluster its id and its first broker; none if it was founded before.
+    /// Returns the records that set the cluster ID and register the first broker, or `None` if the cluster is already bootstrapped.
     #[must_use]
     pub fn decide_found(&self, cluster_id: &str, broker: BrokerId, directory: DirectoryId) -> Option<Vec<Record>> {
         if self.cluster_id.is_some() {
@@ -32,13 +32,15 @@ impl Controller {
         Some(vec![founded, Record::BrokerJoined { broker, directory }])
     }
 
-    /// Lets a broker join, or come back. A broker that is new, or has another data directory, gets a replica of the
-    /// controller's group. Each replica in its lost directory is replaced by a new one, which starts empty.
+    /// Decides which records register a joining or rejoining broker.
+    ///
+    /// A broker that is new or has a different data directory gets a new replica in the controller's Raft group. Each replica in its lost directory is replaced by a new, empty one.
     #[must_use]
     pub fn decide_join(&self, broker: BrokerId, directory: DirectoryId, endpoints: &Endpoints) -> Joining {
         let known = self.brokers.get(&broker);
         let forgotten = known.is_some_and(|known| known.directory != directory);
         let mut records = Vec::new();
+
         if known.is_none() || forgotten {
             records.push(Record::BrokerJoined { broker, directory });
             let incarnation = self.next_incarnation.max(FOUNDER.next());
@@ -48,16 +50,17 @@ impl Controller {
                 self.replicas_on(broker).chain(to_go.filter(|(_, replica)| replica.broker == broker)).collect();
             records.extend(self.replacements(&lost, incarnation.next()));
         }
+
         if forgotten || known.and_then(|known| known.endpoints.as_ref()) != Some(endpoints) {
             records.push(Record::BrokerDescribed { broker, endpoints: endpoints.clone() });
         }
         Joining { records, has_lost_data: forgotten }
     }
 
-    /// Reserves the next block of producer ids. The broker may hand them out once the record is applied.
+    /// Reserves the next block of producer IDs. The broker may assign these IDs once the record is applied.
     ///
     /// # Errors
-    /// [`Kind::Exhausted`] when all ids are handed out.
+    /// Returns [`Kind::Exhausted`] if no producer IDs are left.
     pub fn decide_producer_ids(&self) -> Result<(Record, Range<i64>), Refusal> {
         let first = self.next_producer_id;
         let next = first.0.checked_add(PRODUCER_ID_BLOCK).ok_or_else(|| {
@@ -68,8 +71,7 @@ impl Controller {
         Ok((Record::ProducerIdsReserved { first, next: ProducerId(next) }, first.0..next))
     }
 
-    /// Gives new incarnations to replicas that have lost acknowledged entries, and drops those that were to be removed.
-    /// Skips replicas that have left their partition.
+    /// Returns the records that give a new incarnation to each replica that has lost acknowledged entries. A replica that was already being removed is dropped instead, and one that no longer belongs to its partition is skipped.
     #[must_use]
     pub fn decide_replace_replicas(&self, forgotten: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
         self.replacements(forgotten, self.next_incarnation)
@@ -89,58 +91,60 @@ impl Controller {
         records
     }
 
-    /// Removes a broker from the cluster. If it is alive, it must be drained first, so that it gets no new replicas.
+    /// Decides whether a broker can be removed from the cluster. A running broker must be marked as draining first, so that it receives no new replicas.
     ///
     /// # Errors
-    /// [`Kind::UnknownBroker`]; [`Kind::Limit`] while it has replicas or may get some, or is the only one.
+    /// Returns [`Kind::UnknownBroker`] if the broker is not registered, or [`Kind::Limit`] if it hosts replicas, may still receive replicas, or is the last broker.
     pub fn decide_remove_broker(&self, broker: BrokerId, is_alive: bool) -> Result<Record, Refusal> {
         if !self.brokers.contains_key(&broker) {
             return Err(Refusal::new(Kind::UnknownBroker, format!("Broker ID {broker} is not currently registered")));
         }
+
         let refuse = |why: String| Err(Refusal::new(Kind::Limit, why));
         let held = self.partitions_with(broker);
         if held > 0 {
             return refuse(format!(
-                "Broker {broker} holds replicas of {held} partition(s): drain it, and remove it when it is empty."
+                "Broker {broker} still hosts replicas of {held} partition(s). Drain the broker before removing it."
             ));
         }
         if is_alive && !self.is_draining(broker) {
             return refuse(format!("Broker {broker} is running: drain it first, so that it gets no new replicas."));
         }
         if self.placeable_brokers().all(|other| other == broker) {
-            return refuse(format!("Broker {broker} is the only one that is to stay."));
+            return refuse(format!("Broker {broker} cannot be removed because no other broker would remain."));
         }
         Ok(Record::BrokerRemoved { broker })
     }
 
-    /// How many partitions have a replica on a broker, including replicas that are to be removed.
+    /// Returns the number of partitions with a replica on `broker`, including replicas that are being removed.
     #[must_use]
     pub fn partitions_with(&self, broker: BrokerId) -> usize {
         let to_go = self.all_moving().filter(|(_, moving)| moving.removing.iter().any(|it| it.broker == broker));
         self.replicas_on(broker).count() + to_go.count()
     }
 
-    /// Whether a broker is being drained: its replicas move to others, and it gets no new ones.
+    /// Returns whether `broker` is draining, meaning that its replicas are moved to other brokers and it receives no new ones.
     #[must_use]
     pub fn is_draining(&self, broker: BrokerId) -> bool {
         self.broker_configs(broker).get(DRAIN).is_some_and(|value| value == "true")
     }
 
-    /// The brokers that may get replicas: all that are not being drained.
+    /// Returns the brokers that may receive new replicas, which are all brokers that are not draining.
     pub fn placeable_brokers(&self) -> impl Iterator<Item = BrokerId> {
         self.brokers.keys().copied().filter(|broker| !self.is_draining(*broker))
     }
 
-    /// Checks that the other brokers have room for a broker's replicas.
+    /// Checks that enough other brokers remain to take over the replicas of `broker`.
     pub(super) fn check_can_drain(&self, broker: BrokerId) -> Result<(), Refusal> {
         let left = self.placeable_brokers().filter(|other| *other != broker).count();
         if left == 0 {
             return Err(Refusal::new(
                 Kind::Limit,
-                format!("No broker would be left to take what broker {broker} has."),
+                format!("No other broker is available to take over the replicas of broker {broker}."),
             ));
         }
-        // Internal topics make do with fewer replicas.
+
+        // Internal topics are exempt, because they may shrink to fewer replicas.
         let topics = self.topics.values().filter(|topic| !is_internal(&topic.name));
         let is_tight = |replicas: &&Vec<ReplicaId>| {
             replicas.len() > left && replicas.iter().any(|replica| replica.broker == broker)
@@ -150,8 +154,8 @@ impl Controller {
             Some((topic, replicas)) => {
                 let (name, count) = (&topic.name, replicas.len());
                 let why = format!(
-                    "Topic '{name}' has {count} replicas, and without broker {broker} only {left} broker(s) would be left: add a \
-                     broker, or give it fewer replicas first."
+                    "Topic '{name}' has replication factor {count}, but only {left} broker(s) would remain without broker \
+                     {broker}. Add a broker or reduce the replication factor first."
                 );
                 Err(Refusal::new(Kind::Limit, why))
             }

@@ -1,8 +1,6 @@
-//! What the latest entries have changed. Brokers, the task that sees to group members and coordinators look at that,
-//! not at the whole state.
+//! Tracks which partitions and topics the latest controller entries changed, so that brokers, the reassignment task and coordinators do not have to scan the whole state.
 //!
-//! No part of the state: each broker remembers a limited number of changes that it has applied. A reader that looked
-//! longer ago, or at a state that a snapshot has replaced, looks at everything.
+//! The change history is not replicated: each broker keeps a bounded number of the changes that it has applied. A reader falls back to a full scan if its version is older than the history or a snapshot has replaced the state.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +13,7 @@ use crate::ids::{PartitionIndex, RaftIndex, TopicId};
 use crate::machine::access;
 
 impl Controller {
-    /// Notes what a record changes, while a deleted topic still has its name.
+    /// Adds `record` to the change history. Must be called before the record is applied, while the name of a deleted topic can still be looked up.
     pub(super) fn note(&mut self, record: &Record, at: RaftIndex) {
         let name = |topic: &TopicId| self.topics.get(topic).map(|topic| topic.name.clone());
         let all_of = |topic: TopicId| from(topic, PartitionIndex(0));
@@ -25,7 +23,7 @@ impl Controller {
             Record::PartitionsAdded { topic, first, .. } => (from(*topic, *first), name(topic)),
             Record::ConfigSet { resource, .. } | Record::ConfigRemoved { resource, .. } => match resource {
                 Resource::Topic(topic) => (all_of(*topic), None),
-                // These apply to every topic that does not set its own.
+                // Broker configs are the defaults for topic configs, so any topic may be affected.
                 Resource::Broker(_) | Resource::AllBrokers => (EVERYTHING, None),
             },
             Record::ReplicaReplaced { partition, .. }
@@ -52,7 +50,7 @@ impl Controller {
         self.changes.note(Change { at, span, topic });
     }
 
-    /// The partitions that have changed since `version`; all if that is no longer known, or at the first look.
+    /// Returns the partitions that have changed since `version`. Returns all partitions if `version` is `None` or older than the change history.
     #[must_use]
     pub fn partitions_changed_since(&self, version: Option<RaftIndex>) -> Scope {
         match version.and_then(|version| self.changes.since(version)) {
@@ -61,8 +59,7 @@ impl Controller {
         }
     }
 
-    /// The names of topics created, deleted or extended since the entry `index`; none if that is no longer known, or if
-    /// clients may see other topics than then.
+    /// Returns the names of the topics that were created, deleted or expanded after the entry at `index`. Returns `None` if the change history does not reach back that far, or if an ACL change may have altered which topics clients can see.
     #[must_use]
     pub fn topics_changed_since(&self, index: RaftIndex) -> Option<BTreeSet<&str>> {
         if index < self.changes.rights_changed {
@@ -71,7 +68,7 @@ impl Controller {
         Some(self.changes.since(index)?.filter_map(|change| change.topic.as_deref()).collect())
     }
 
-    /// The topics with partitions in a scope, each with the number of the first of them, and their replicas.
+    /// Iterates over the partition ranges in `scope`, yielding the topic, the index of the range's first partition, and the replicas of each partition in the range.
     pub fn partitions_in<'a>(
         &'a self,
         scope: &'a Scope,

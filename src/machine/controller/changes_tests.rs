@@ -9,17 +9,17 @@ use crate::machine::controller::recent_changes::REMEMBERED_MAX;
 use crate::machine::topic_config::Values;
 use crate::machine::{Committed, Machine, Payload};
 
-/// A state, and the index of the next entry.
+/// A controller state and the index of the next entry to apply.
 struct Log(Controller, u64);
 
 impl Log {
     fn apply(&mut self, record: Record) {
         let (entry, id) = (encode_entry(&[record]), LogId { term: Term(1), index: RaftIndex(self.1) });
-        self.0.apply(Committed { id, payload: Payload::Command(&entry) }).expect("it can be read");
+        self.0.apply(Committed { id, payload: Payload::Command(&entry) }).expect("the entry is valid");
         self.1 += 1;
     }
 
-    /// A topic whose partitions have one replica each.
+    /// Creates a topic whose partitions have one replica each.
     fn create(&mut self, number: u8, name: &str, partitions: usize) {
         let first = self.0.next_incarnation().0.max(1);
         let replica = |at| ReplicaId { broker: BrokerId(1), incarnation: Incarnation(at) };
@@ -28,7 +28,7 @@ impl Log {
         self.apply(Record::TopicCreated(topic));
     }
 
-    /// The partitions that exist and have changed since then, by their topics' numbers.
+    /// Returns the existing partitions that changed after `since`, as (topic number, partition index) pairs.
     fn touched(&self, since: Option<RaftIndex>) -> Vec<(u8, i32)> {
         let scope = self.0.partitions_changed_since(since);
         let found = self.0.partitions_in(&scope).flat_map(|(topic, first, partitions)| {
@@ -62,13 +62,13 @@ fn only_what_was_decided_about_is_looked_at() {
     let seen = Some(log.0.version());
     let added = vec![vec![ReplicaId { broker: BrokerId(1), incarnation: log.0.next_incarnation() }]];
     log.apply(Record::PartitionsAdded { topic: id(1), first: PartitionIndex(1000), partitions: added });
-    let old = log.0.replicas(partition(1, 7)).expect("there")[0];
+    let old = log.0.replicas(partition(1, 7)).expect("the partition exists")[0];
     let new = ReplicaId { incarnation: log.0.next_incarnation(), ..old };
     log.apply(Record::ReplicaReplaced { partition: partition(1, 7), old, new });
     assert_eq!(log.touched(seen), [(1, 7), (1, 1000)]);
     let seen = Some(log.0.version());
     log.apply(Record::TopicDeleted { topic: id(2) });
-    assert_eq!(log.touched(seen), [], "it is not there any more");
+    assert_eq!(log.touched(seen), [], "the topic no longer exists");
     assert_eq!(log.0.partitions_changed_since(seen).topics(), BTreeSet::from([id(2)]));
     log.apply(set(Resource::Topic(id(1))));
     assert_eq!(log.touched(seen).len(), 1001);
@@ -84,10 +84,10 @@ fn everything_is_looked_at_first_and_when_configs_of_brokers_change_and_after_a_
     log.apply(set(Resource::AllBrokers));
     log.create(2, "b", 1);
     assert!(log.0.partitions_changed_since(Some(seen)).is_all());
-    assert_eq!(log.touched(Some(seen)).len(), 4, "each once");
-    log.0 = Controller::restore(&log.0.snapshot()).expect("it was just written");
+    assert_eq!(log.touched(Some(seen)).len(), 4, "each partition is listed once");
+    log.0 = Controller::restore(&log.0.snapshot()).expect("the snapshot is valid");
     assert!(log.0.partitions_changed_since(Some(seen)).is_all() && log.0.topics_changed_since(seen).is_none());
-    assert_eq!(log.touched(Some(log.0.version())), [], "the state is the one that was looked at");
+    assert_eq!(log.touched(Some(log.0.version())), [], "nothing has changed since the current version");
 }
 
 #[test]

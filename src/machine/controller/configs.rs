@@ -1,4 +1,4 @@
-//! Decisions about configs: what `IncrementalAlterConfigs` and `AlterConfigs` ask for becomes records.
+//! Validates `IncrementalAlterConfigs` and `AlterConfigs` requests and converts them into controller records.
 
 use std::collections::BTreeSet;
 
@@ -11,22 +11,21 @@ use crate::machine::topic_config::{self, Definition, Invalid, VALUE_BYTES_MAX, V
 const TYPE_TOPIC: i8 = 2;
 const TYPE_BROKER: i8 = 4;
 
-/// While this is `true` on a broker, its replicas move to others, and it gets no new ones.
+/// The broker config that marks a broker as draining. While it is `true`, the broker's replicas are moved to other brokers and the broker receives no new ones.
 pub const DRAIN: &str = "ottla.drain";
-/// Set to `true` on a broker that is gone for good, this gives the broker up (`ottla cluster unsafe-recover
-/// --running`). The value is not stored.
+/// The broker config that declares a broker permanently lost when set to `true` (`ottla cluster unsafe-recover --running`). The value is not stored.
 pub const GIVEN_UP: &str = "ottla.given-up";
 
 /// A change to one config (KIP-339).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Sets this value. Without one, the change is refused in Kafka's words.
+    /// Sets the value. `None` is rejected with Kafka's error message.
     Set(Option<String>),
-    /// Removes the value: the default applies again.
+    /// Removes the value, so that the default applies again.
     Delete,
-    /// Adds these parts to a list.
+    /// Appends comma-separated items to a list config.
     Append(Option<String>),
-    /// Removes these parts from a list.
+    /// Removes comma-separated items from a list config.
     Subtract(Option<String>),
 }
 
@@ -37,10 +36,10 @@ impl From<Invalid> for Refusal {
 }
 
 impl Controller {
-    /// Finds what a request's resource type and name stand for. A broker's empty name stands for all brokers.
+    /// Resolves the resource type and name in a request. An empty broker name means the cluster-wide default.
     ///
     /// # Errors
-    /// [`Kind::UnknownTopic`], [`Kind::UnknownBroker`]; [`Kind::InvalidRequest`] when the type has no configs here.
+    /// Returns [`Kind::UnknownTopic`] or [`Kind::UnknownBroker`] if the resource does not exist, or [`Kind::InvalidRequest`] if the resource type is unsupported.
     pub fn find_resource(&self, kind: i8, name: &str) -> Result<Resource, Refusal> {
         match (kind, name) {
             (TYPE_TOPIC, "") => Err(Refusal::new(Kind::InvalidRequest, "Default topic resources are not allowed.")),
@@ -63,11 +62,10 @@ impl Controller {
         }
     }
 
-    /// Changes some configs of a resource and leaves the others (`IncrementalAlterConfigs`). Yields only real changes.
+    /// Decides an `IncrementalAlterConfigs` request, which leaves unlisted configs unchanged. Returns records only for values that actually change.
     ///
     /// # Errors
-    /// [`Kind::InvalidRequest`] when a config is named twice, has no value, or cannot be changed at run time, or when a
-    /// broker's value is not valid; [`Kind::InvalidConfig`] when a topic's is not.
+    /// Returns [`Kind::InvalidRequest`] if a config is listed twice, has no value or cannot be changed dynamically, or if a broker config value is invalid. Returns [`Kind::InvalidConfig`] if a topic config value is invalid.
     pub fn decide_alter_configs(
         &self,
         resource: Resource,
@@ -76,6 +74,7 @@ impl Controller {
         check_request(changes.iter().map(|(name, change)| {
             (name.as_str(), !matches!(change, Change::Set(None) | Change::Append(None) | Change::Subtract(None)))
         }))?;
+
         let present = self.values(resource).ok_or_else(Refusal::unknown_topic)?;
         let mut values = present.clone();
         for (name, change) in changes {
@@ -91,14 +90,15 @@ impl Controller {
                 None => values.remove(name),
             };
         }
+
         self.check_values(resource, present, &values)?;
         Ok(difference(resource, present, &values))
     }
 
-    /// Gives a resource exactly these configs (`AlterConfigs`): those not named get their default.
+    /// Decides an `AlterConfigs` request, which replaces all configs of a resource. Unlisted configs are reset to their defaults.
     ///
     /// # Errors
-    /// As [`Controller::decide_alter_configs`].
+    /// Returns the same errors as [`Controller::decide_alter_configs`].
     pub fn decide_replace_configs(
         &self,
         resource: Resource,
@@ -122,7 +122,7 @@ impl Controller {
                 "false" => {}
                 other => {
                     let message =
-                        format!("Invalid value {other} for configuration {DRAIN}: true or false is expected.");
+                        format!("Invalid value {other} for configuration {DRAIN}: Expected value to be either true or false");
                     return Err(Refusal::new(Kind::InvalidRequest, message));
                 }
             }
@@ -131,7 +131,7 @@ impl Controller {
     }
 }
 
-/// Checks what Kafka checks before it looks at the values.
+/// Rejects null values and duplicate keys, which Kafka checks before it validates the values.
 fn check_request<'a>(configs: impl Iterator<Item = (&'a str, bool)> + Clone) -> Result<(), Refusal> {
     let without: Vec<_> = configs.clone().filter(|(_, has_value)| !has_value).map(|(name, _)| name).collect();
     if !without.is_empty() {
@@ -140,6 +140,7 @@ fn check_request<'a>(configs: impl Iterator<Item = (&'a str, bool)> + Clone) -> 
             format!("Null value not supported for : {}", without.join(",")),
         ));
     }
+
     let mut seen = BTreeSet::new();
     for (name, _) in configs {
         if !seen.insert(name) {
@@ -149,7 +150,7 @@ fn check_request<'a>(configs: impl Iterator<Item = (&'a str, bool)> + Clone) -> 
     Ok(())
 }
 
-/// The config of that name, as it is called on that resource.
+/// Looks up a config definition by its topic config name or its broker config name, depending on `resource`.
 fn find(resource: Resource, name: &str) -> Option<Definition> {
     match resource {
         Resource::Topic(_) => topic_config::find(name).copied(),
@@ -169,12 +170,13 @@ fn check_values(resource: Resource, present: &Values, values: &Values) -> Result
             topic_config::find(name).map_or(Ok(()), |definition| definition.check_new(value))
         })?);
     }
+
     for (name, value) in values {
         let Some(definition) = find(resource, name) else {
             let message = format!("Cannot update these configs dynamically: Set({name})");
             return Err(Refusal::new(Kind::InvalidRequest, message));
         };
-        // Kafka's brokers validate their own configs, and have one error code for all problems.
+        // Kafka brokers validate their own configs and return the same error code for every problem.
         let checked = if is_new(name, value) { definition.check_new(value) } else { definition.check(value) };
         checked.map_err(|invalid| Refusal::new(Kind::InvalidRequest, invalid.to_string()))?;
     }
@@ -187,7 +189,7 @@ enum ListChange {
     Subtract,
 }
 
-/// Adds parts to a list, or removes them. The list is the value that is set, or else the default.
+/// Appends items to a list config or removes items from it, starting from the default if the config is not set.
 fn change_list(
     resource: Resource,
     values: &Values,
@@ -200,6 +202,7 @@ fn change_list(
         let message = format!("Can't {verb} to key {name} because its type is not LIST.");
         Refusal::new(Kind::InvalidConfig, message)
     })?;
+
     let present = values.get(name).map_or(definition.default, String::as_str);
     let mut list: Vec<_> = topic_config::parts(present).collect();
     for part in topic_config::parts(parts.as_deref().unwrap_or_default()) {

@@ -30,7 +30,7 @@ fn batches_that_brokers_cannot_send_each_other_are_not_allowed_anew() {
         assert!(set("133169152").is_ok());
         let message = format!("Invalid value 133169153 for configuration {name}: {WHY}");
         assert_eq!(set("133169153").unwrap_err().message, message);
-        // An earlier version accepted this value: it stays when others are changed.
+        // An oversized value that an earlier release accepted must not block changes to other configs.
         let stored = Record::ConfigSet { resource, name: name.to_owned(), value: "2000000000".to_owned() };
         apply(&mut state, &[stored]);
         let other = if resource == topic { "segment.bytes" } else { "log.segment.bytes" };
@@ -39,7 +39,7 @@ fn batches_that_brokers_cannot_send_each_other_are_not_allowed_anew() {
     }
 }
 
-/// Kafka's brokers refuse 0, too: operators who set it mean "without limit", and it would delete everything.
+/// Kafka also rejects `log.retention.ms=0`. Operators who set 0 usually mean "unlimited", but it would delete all records.
 #[test]
 fn no_broker_keeps_records_for_no_time_at_all() {
     let mut state = Controller::default();
@@ -54,7 +54,7 @@ fn no_broker_keeps_records_for_no_time_at_all() {
         let told = set(" 0").unwrap_err().message;
         assert_eq!(
             told,
-            "Invalid value 0 for configuration log.retention.ms: Value must be at least 1, or -1: for ever"
+            "Invalid value 0 for configuration log.retention.ms: Value must be at least 1, or -1 for no limit"
         );
     }
 }

@@ -30,7 +30,7 @@ fn cluster(brokers: i32) -> Controller {
     }
     state
 }
-/// How to reach a broker.
+/// Returns test endpoints for a broker.
 fn at(broker: i32) -> Endpoints {
     let host = format!("broker-{broker}");
     Endpoints { cluster: format!("{host}:9192"), kafka_host: host, kafka_port: 9092, rack: String::new() }
@@ -69,7 +69,7 @@ fn a_topic_is_created_with_the_defaults_and_found_again() {
     topic.configs = pairs(&[("retention.ms", "5"), ("retention.ms", "6")]);
     let created = decide(&state, topic).unwrap();
     assert_eq!((created.partitions, created.replication_factor), (2, 1));
-    assert_eq!(state, cluster(1), "to decide changes nothing");
+    assert_eq!(state, cluster(1), "deciding does not modify the state");
     apply(&mut state, &[created.record]);
     let topic = state.topic("orders").unwrap();
     assert_eq!((topic.id, topic.partitions.len(), topic.configs["retention.ms"].as_str()), (id(1), 2, "6"));
@@ -219,7 +219,7 @@ fn partitions_are_added_with_kafkas_rules() {
     let message = "The topic t currently has 2 partition(s); 1 would not be an increase.";
     assert_eq!(refused(ask(&state, 1, None)), invalid(message));
     let assignment = |message: &str| (Kind::InvalidReplicaAssignment, message.to_owned());
-    // None at all leaves the choice to the cluster; an empty list chooses for no partition.
+    // `None` lets the cluster place the replicas, whereas an empty list is a manual assignment of zero partitions.
     let message = "Attempted to add 2 additional partition(s), but only 0 assignment(s) were specified.";
     assert_eq!(refused(ask(&state, 4, Some(&[]))), assignment(message));
     assert_eq!(refused(ask(&state, 3, Some(&[&[1, 2]]))).0, Kind::InvalidReplicaAssignment);
@@ -321,7 +321,7 @@ fn producer_ids_come_in_blocks_that_never_meet() {
     for _ in 0..3 {
         let (record, block) = state.decide_producer_ids().unwrap();
         assert!(block.clone().all(|id| taken.insert(id)));
-        // The same record again hands out nothing.
+        // Applying the same record twice must not reserve a second block.
         apply(&mut state, &[record.clone(), record]);
     }
     assert_eq!(taken.len(), 3000);
@@ -340,8 +340,8 @@ fn a_replica_that_forgot_gets_an_incarnation_of_its_own() {
     let records = state.decide_replace_replicas(&forgotten);
     apply(&mut state, &records);
     let new = forgotten.map(|(partition, _)| state.replicas(partition).unwrap()[0].incarnation);
-    assert!(new[0] > forgotten[0].1.incarnation && new[1] > new[0], "each one of its own: {new:?}");
-    assert_eq!(state.decide_replace_replicas(&forgotten), [], "they are replaced already");
+    assert!(new[0] > forgotten[0].1.incarnation && new[1] > new[0], "each incarnation is new and unique: {new:?}");
+    assert_eq!(state.decide_replace_replicas(&forgotten), [], "the replicas are already replaced");
     create(&mut state, 3, "v");
     check(&state);
 }
@@ -375,7 +375,7 @@ fn a_broker_that_lost_its_directory_comes_back_with_new_replicas_that_found_noth
     apply(&mut state, &joining.records);
     let state = Controller::restore(&state.snapshot()).unwrap();
     let now = state.replicas(partition).unwrap();
-    assert_eq!(state.initial_replicas(partition).unwrap(), first, "a broker that opens it first with them is right");
+    assert_eq!(state.initial_replicas(partition).unwrap(), first, "the initial replicas do not change");
     let place = first.iter().position(|replica| replica.broker == BrokerId(2)).unwrap();
     assert!(now[place].incarnation > first[place].incarnation);
     assert!(!state.initial_replicas(partition).unwrap().contains(&now[place]));
@@ -464,7 +464,7 @@ fn records_keep_their_bytes() {
     }
 }
 
-/// Checks the invariants of the module, and that a snapshot gives back an equal state.
+/// Checks the controller's invariants, and that the state survives a snapshot round trip.
 fn check(state: &Controller) {
     let mut incarnations = BTreeSet::new();
     let mut folded = BTreeSet::new();
@@ -477,7 +477,7 @@ fn check(state: &Controller) {
             let brokers: BTreeSet<_> = replicas.iter().map(|replica| replica.broker).collect();
             assert!(!replicas.is_empty() && brokers.len() == replicas.len());
             for replica in replicas {
-                assert!(incarnations.insert(replica.incarnation), "an incarnation is handed out once");
+                assert!(incarnations.insert(replica.incarnation), "incarnations are unique");
                 assert!(replica.incarnation < state.next_incarnation);
             }
             partitions += 1;
@@ -563,7 +563,7 @@ proptest! {
         }
     }
 
-    /// Decided on an old state, applied late and twice: some records no longer fit and are skipped.
+    /// Records that were decided on a stale state, or that are applied twice, are skipped if they are no longer valid.
     #[test]
     fn what_no_longer_fits_breaks_nothing(steps in steps(), lag in 1..4usize) {
         let mut state = cluster(3);

@@ -1,16 +1,10 @@
-//! Brokers that an operator has declared gone for good, and partitions that have lost their majority.
+//! Handles brokers that an operator has declared permanently lost, and partitions that have lost their quorum.
 //!
-//! A group without a majority of its voters commits nothing. No replica may go on by itself: it might lack the records
-//! that were acknowledged last. Only an operator can know that the lost voters never come back, and says so with `ottla
-//! cluster unsafe-recover`. A partition then goes on from the longest log that is left. That replica gets a new
-//! incarnation, and is the only voter until the others are filled from it.
+//! A Raft group without a majority of its voters cannot commit. A surviving replica must not continue on its own, because it may lack the most recently acknowledged records. Only an operator can know that the lost voters will never return, and declares this with `ottla cluster unsafe-recover`. The partition then recovers from the longest surviving log. The replica with that log gets a new incarnation and is the only voter until the other replicas have caught up.
 //!
-//! No operator is needed if half of a partition's voters have lost their disks, and new replicas stand in their places.
-//! More than half had each acknowledged record, so the other half has all of them, but is no majority. With two
-//! replicas, one lost disk is enough.
+//! Recovery is automatic if exactly half of a partition's voters have lost their disks and been replaced by new replicas. Every acknowledged record was on more than half of the voters, so the surviving half has all acknowledged records even though it is not a majority. With two replicas, this happens after a single disk loss.
 //!
-//! When brokers are given up, the state records which partitions have lost their majority, and which replicas are left.
-//! Otherwise new brokers could take the places of the lost ones first, and there would seem to be a majority.
+//! When brokers are declared lost, the state records which partitions have lost their quorum and which replicas survive. Otherwise new brokers could replace the lost ones before recovery, and the partition would appear to have a quorum.
 
 use super::pending_move::PendingMove;
 use super::record::{DirectoryId, Record};
@@ -18,18 +12,17 @@ use super::refusal::{Kind, Refusal};
 use super::state::Controller;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, RaftIndex, ReplicaId};
 
-/// What is left of a partition whose other voters have lost their disks.
+/// The remaining replicas of a partition that lost its quorum to disk failures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remaining {
-    /// The replicas, including those that do not vote yet.
+    /// The remaining replicas, including those that are not voters yet.
     pub replicas: Vec<ReplicaId>,
-    /// Whether every acknowledged record must be on one of them.
+    /// Whether every acknowledged record is guaranteed to be on at least one of these replicas.
     pub has_all: bool,
 }
 
 impl Controller {
-    /// Partitions that have lost their majority because new replicas stand in the places of voters that have lost their
-    /// disks. Those that an operator has given up are in [`Controller::without_majority`] instead.
+    /// Returns the partitions that have lost their quorum because voters lost their disks and were replaced by empty replicas. Partitions whose brokers an operator has declared lost are returned by [`Controller::without_majority`] instead.
     pub fn outnumbered(&self) -> impl Iterator<Item = (PartitionId, Remaining)> {
         let replaced = self.moving.iter().filter(|(_, moving)| !moving.lost_voters.is_empty());
         replaced.filter_map(|(partition, _)| Some((*partition, self.outnumbered_at(*partition)?)))
@@ -43,19 +36,19 @@ impl Controller {
         is_outnumbered.then_some(Remaining { replicas: group, has_all: voters == moving.lost_voters.len() })
     }
 
-    /// Whether an operator has declared a broker gone for good: the data in its directory no longer counts.
+    /// Returns whether an operator has declared `broker` permanently lost, which invalidates the data in its directory.
     #[must_use]
     pub fn is_lost(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|broker| broker.directory == DirectoryId::default())
     }
 
-    /// Whether a data directory belongs to a broker that was given up: no broker can join with it again.
+    /// Returns whether `directory` belongs to a broker that was declared lost. No broker can join with such a directory.
     #[must_use]
     pub fn is_given_up(&self, directory: DirectoryId) -> bool {
         self.given_up.contains(&directory)
     }
 
-    /// Declares brokers gone for good, and gives the surviving broker a new replica of the controller's group.
+    /// Returns the records that declare the `lost` brokers permanently lost and give the surviving broker a new replica in the controller's Raft group.
     #[must_use]
     pub fn decide_lost(&self, lost: &[BrokerId], survivor: ReplicaId) -> Vec<Record> {
         let lost = lost.iter().filter(|broker| self.brokers.contains_key(broker));
@@ -63,32 +56,31 @@ impl Controller {
         lost.chain([Record::ControllerReplica { replica: survivor }]).collect()
     }
 
-    /// Gives up a broker while the controller's group still has its majority. Yields nothing if that was done before.
+    /// Returns the record that declares `broker` lost while the controller still has a quorum. Returns no records if the broker is already declared lost.
     ///
     /// # Errors
-    /// [`Kind::UnknownBroker`]; [`Kind::Limit`] if the broker is alive.
+    /// Returns [`Kind::UnknownBroker`] if the broker is not registered, or [`Kind::Limit`] if it is running.
     pub fn decide_give_up(&self, broker: BrokerId, is_alive: bool) -> Result<Vec<Record>, Refusal> {
         match self.brokers.contains_key(&broker) {
             false => Err(Refusal::new(Kind::UnknownBroker, format!("Broker ID {broker} is not currently registered"))),
-            true if is_alive => Err(Refusal::new(Kind::Limit, format!("Broker {broker} is running: it is not lost."))),
+            true if is_alive => Err(Refusal::new(Kind::Limit, format!("Broker {broker} is running and cannot be declared lost."))),
             true if self.is_lost(broker) => Ok(Vec::new()),
             true => Ok(vec![Record::BrokerLost { broker }]),
         }
     }
 
-    /// The replicas that are left of a partition whose majority was given up, until it is refounded. Replicas that do
-    /// not vote yet are included: one may have the last acknowledged records.
+    /// Returns the surviving replicas of a partition that awaits recovery after its majority was declared lost. Non-voting replicas are included, because one of them may have the latest acknowledged records.
     #[must_use]
     pub fn survivors(&self, partition: PartitionId) -> Option<&[ReplicaId]> {
         self.without_majority.get(&partition).map(Vec::as_slice)
     }
 
-    /// All partitions whose majority was given up, with the replicas that are left.
+    /// Returns all partitions whose majority was declared lost, each with its surviving replicas.
     pub fn without_majority(&self) -> impl Iterator<Item = (PartitionId, &[ReplicaId])> {
         self.without_majority.iter().map(|(partition, left)| (*partition, left.as_slice()))
     }
 
-    /// Returns the replicas that are left of a partition, if half of its voters or more are gone for good.
+    /// Returns a partition's surviving replicas if at least half of its voters are permanently lost.
     fn left_of(&self, partition: PartitionId) -> Option<Vec<ReplicaId>> {
         let nothing = PendingMove::default();
         let moving = self.moving.get(&partition).unwrap_or(&nothing);
@@ -100,13 +92,14 @@ impl Controller {
         is_doomed.then(|| group.into_iter().filter(is_left).collect())
     }
 
-    /// Lets partitions that have lost their majority go on, each from the replica named here, if that is still left.
+    /// Returns the records that recover each listed partition from the given replica after a quorum loss. A partition is skipped unless that replica is still one of its survivors.
     #[must_use]
     pub fn decide_refound(&self, partitions: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
         let is_left = |(partition, old): &&(PartitionId, ReplicaId)| {
             let outnumbered = || self.outnumbered_at(*partition).map(|left| left.replicas);
             self.survivors(*partition).map(<[_]>::to_vec).or_else(outnumbered).is_some_and(|left| left.contains(old))
         };
+
         let mut incarnation = self.next_incarnation;
         let refounded = partitions.iter().filter(is_left).map(|&(partition, old)| {
             let new = ReplicaId { broker: old.broker, incarnation };
@@ -122,35 +115,38 @@ impl Controller {
             self.given_up.insert(lost.directory);
         }
         (lost.directory, lost.endpoints, lost.controller) = (DirectoryId::default(), None, None);
+
         let all = self.topics.values().flat_map(|topic| {
             (0..).zip(&topic.partitions).map(|(at, _)| PartitionId { topic: topic.id, partition: PartitionIndex(at) })
         });
         let doomed: Vec<_> = all.filter_map(|partition| Some((partition, self.left_of(partition)?))).collect();
         for (partition, left) in doomed {
-            // A partition that already waits keeps its list: new replicas may have taken the places of lost ones since.
+            // Keep the survivor list of a partition that already awaits recovery, because empty replicas may have replaced lost ones since the list was recorded.
             self.without_majority.entry(partition).or_insert(left);
         }
         self.without_majority.values_mut().for_each(|left| left.retain(|replica| replica.broker != broker));
         true
     }
 
-    /// Notes that a replica has lost its data, so that nothing can go on from it.
+    /// Removes a replica that has lost its data from the partition's survivors, so that it is not chosen for recovery.
     pub(super) fn note_gone(&mut self, partition: PartitionId, replica: ReplicaId) {
         if let Some(left) = self.without_majority.get_mut(&partition) {
             left.retain(|it| *it != replica);
         }
     }
 
-    /// Makes `new` the only voter; the others are added to it. If it was to be removed, it goes once they are filled.
+    /// Recovers a partition with `new` as its only voter and the other replicas pending addition. If `new` replaces a replica that was being removed, `new` is removed once the others have caught up.
     pub(super) fn refound(&mut self, partition: PartitionId, old: ReplicaId, new: ReplicaId, at: RaftIndex) -> bool {
         let is_new = new.incarnation >= self.next_incarnation && new.incarnation.0 != u64::MAX;
         if !is_new || new.broker != old.broker || !self.in_group(partition).contains(&old) {
             return false;
         }
+
         let mut wanted = self.replicas(partition).unwrap_or_default().to_vec();
         wanted.iter_mut().filter(|replica| **replica == old).for_each(|replica| *replica = new);
         let adding: Vec<ReplicaId> = wanted.iter().copied().filter(|replica| *replica != new).collect();
         let removing = if wanted.contains(&new) { Vec::new() } else { vec![new] };
+
         self.without_majority.remove(&partition);
         self.founders.insert(partition, vec![new]);
         self.set_replicas(partition, wanted);
@@ -179,7 +175,7 @@ mod tests {
         PartitionId { topic: TopicId([1; 16]), partition: PartitionIndex(at) }
     }
 
-    /// Three brokers. One partition is on all of them, one on the first two, and one on the third alone.
+    /// Creates a cluster of three brokers. Partition 0 is on all brokers, partition 1 on brokers 1 and 2, and partition 2 on broker 3.
     fn cluster() -> Controller {
         let mut controller = Controller::default();
         for id in 1..=3u8 {
@@ -219,15 +215,15 @@ mod tests {
         let wanted: [(_, &[_]); 3] =
             [(partition(0), &[replica(1, 1)]), (partition(1), &[replica(1, 4)]), (partition(2), &[])];
         assert_eq!(left, wanted);
-        assert!(controller.decide_refound(&[(partition(0), replica(2, 2))]).is_empty(), "one that is lost");
+        assert!(controller.decide_refound(&[(partition(0), replica(2, 2))]).is_empty(), "the replica is lost");
         let records = controller.decide_refound(&[(partition(0), replica(1, 1))]);
         apply(&mut controller, records);
-        let new = controller.replicas(partition(0)).expect("there")[0];
+        let new = controller.replicas(partition(0)).expect("the partition exists")[0];
         assert_eq!((new.broker, controller.initial_replicas(partition(0))), (BrokerId(1), Some(&[new][..])));
-        assert_eq!(controller.survivors(partition(0)), None, "it has its majority: itself");
+        assert_eq!(controller.survivors(partition(0)), None, "the only voter forms a quorum");
         assert!(controller.decide_refound(&[(partition(0), new)]).is_empty());
         assert_eq!(
-            controller.pending_move(partition(0)).expect("others are to come").adding,
+            controller.pending_move(partition(0)).expect("the other replicas are being added").adding,
             [replica(2, 2), replica(3, 3)]
         );
     }
@@ -235,19 +231,19 @@ mod tests {
     #[test]
     fn the_other_of_two_goes_on_without_a_word_when_a_disk_is_lost() {
         let mut controller = cluster();
-        // Of three replicas, two are left: a majority. Of two, one is left: it has all records, but is no majority.
+        // Partition 0 keeps two of three replicas, which is a majority. Partition 1 keeps one of two, which has all records but is not a majority.
         let records =
             controller.decide_replace_replicas(&[(partition(0), replica(2, 2)), (partition(1), replica(2, 5))]);
         apply(&mut controller, records);
-        let new = controller.replicas(partition(1)).expect("there")[1];
+        let new = controller.replicas(partition(1)).expect("the partition exists")[1];
         let left = Remaining { replicas: vec![replica(1, 4), new], has_all: true };
         assert_eq!(controller.outnumbered().collect::<Vec<_>>(), [(partition(1), left)]);
         let records = controller.decide_refound(&[(partition(0), replica(1, 1)), (partition(1), replica(1, 4))]);
-        assert_eq!(records.len(), 1, "the first has its majority");
+        assert_eq!(records.len(), 1, "partition 0 still has a quorum");
         apply(&mut controller, records);
-        let alone = controller.replicas(partition(1)).expect("there")[0];
+        let alone = controller.replicas(partition(1)).expect("the partition exists")[0];
         assert_eq!(controller.initial_replicas(partition(1)), Some(&[alone][..]));
-        assert_eq!(controller.pending_move(partition(1)).expect("the other is to be filled").adding, [new]);
+        assert_eq!(controller.pending_move(partition(1)).expect("the other replica must catch up").adding, [new]);
         assert_eq!(controller.outnumbered().count(), 0);
     }
 
@@ -259,7 +255,7 @@ mod tests {
         apply(&mut controller, records);
         let left: Vec<_> = controller.outnumbered().map(|(id, left)| (id, left.has_all)).collect();
         assert_eq!(left, [(partition(0), false)]);
-        // Once an operator gives a broker up, the partition may go on all the same.
+        // Once an operator declares a broker lost, the partition may recover despite the possible data loss.
         let records = vec![Record::BrokerLost { broker: BrokerId(2) }];
         apply(&mut controller, records);
         assert!(controller.survivors(partition(0)).is_some_and(|left| left.contains(&replica(1, 1))));
@@ -278,7 +274,7 @@ mod tests {
         let restored =
             <Controller as crate::machine::Machine>::restore(&crate::machine::Machine::snapshot(&controller));
         assert_eq!(restored.as_ref(), Ok(&controller));
-        let replicas = controller.replicas(partition(0)).expect("there").to_vec();
+        let replicas = controller.replicas(partition(0)).expect("the partition exists").to_vec();
         assert!(replicas.iter().all(|it| *it != replica(2, 2)), "{replicas:?}");
     }
 
@@ -315,11 +311,11 @@ mod tests {
         let refused = |broker, is_alive| cluster().decide_give_up(BrokerId(broker), is_alive).unwrap_err().kind;
         assert_eq!((refused(9, false), refused(2, true)), (Kind::UnknownBroker, Kind::Limit));
         for broker in [2, 3] {
-            let records = controller.decide_give_up(BrokerId(broker), false).expect("it is silent");
+            let records = controller.decide_give_up(BrokerId(broker), false).expect("the broker is offline");
             apply(&mut controller, records);
             assert_eq!(controller.decide_give_up(BrokerId(broker), false), Ok(Vec::new()));
         }
-        assert_eq!(controller.survivors(partition(0)), Some(&[replica(1, 1)][..]), "two of three, one after the other");
+        assert_eq!(controller.survivors(partition(0)), Some(&[replica(1, 1)][..]), "two of three voters are lost");
     }
 
     #[test]
@@ -328,7 +324,7 @@ mod tests {
         apply(&mut controller, vec![Record::BrokerLost { broker: BrokerId(2) }]);
         assert_eq!(controller.survivors(partition(1)), Some(&[replica(1, 4)][..]));
         join(&mut controller, 1);
-        assert_eq!(controller.survivors(partition(1)), Some(&[][..]), "its disk was replaced");
+        assert_eq!(controller.survivors(partition(1)), Some(&[][..]), "the survivor's disk was replaced");
         assert!(controller.decide_refound(&[(partition(1), replica(1, 4))]).is_empty());
     }
 
@@ -336,10 +332,10 @@ mod tests {
     fn replicas_that_were_replaced_and_not_filled_yet_are_no_majority() {
         let mut controller = cluster();
         join(&mut controller, 3);
-        assert_eq!(controller.survivors(partition(0)), None, "no broker was given up");
+        assert_eq!(controller.survivors(partition(0)), None, "no broker was declared lost");
         apply(&mut controller, vec![Record::BrokerLost { broker: BrokerId(2) }]);
-        let left = controller.survivors(partition(0)).expect("of the three that vote, only the first is left");
-        assert_eq!(left.iter().map(|it| it.broker.0).collect::<Vec<_>>(), [1, 3], "who is being filled may have most");
+        let left = controller.survivors(partition(0)).expect("only one of three voters survives");
+        assert_eq!(left.iter().map(|it| it.broker.0).collect::<Vec<_>>(), [1, 3], "a non-voter may be ahead");
     }
 
     #[test]
@@ -357,8 +353,8 @@ mod tests {
         assert_eq!(controller.survivors(partition(0)), Some(&[replica(3, 3)][..]));
         let records = controller.decide_refound(&[(partition(0), replica(3, 3))]);
         apply(&mut controller, records);
-        assert_eq!(controller.survivors(partition(0)), None, "it is not refounded again and again");
-        let moving = controller.pending_move(partition(0)).expect("under way");
+        assert_eq!(controller.survivors(partition(0)), None, "the partition is recovered only once");
+        let moving = controller.pending_move(partition(0)).expect("the reassignment is in progress");
         assert_eq!((moving.adding.as_slice(), moving.removing.len()), (wanted.as_slice(), 1));
         assert_eq!(controller.initial_replicas(partition(0)), Some(moving.removing.as_slice()));
         assert_restored(&controller);

@@ -1,17 +1,13 @@
-//! The machine of the cluster's own group: which brokers, topics, partitions, configs and ids there are.
+//! The controller's state machine, which holds the cluster metadata: brokers, topics, partitions, configs and IDs.
 //!
-//! The broker that gets a request decides about it with the `decide_*` functions (one file for each noun). They yield
-//! [`Record`]s to propose as one entry ([`record::encode_entry`]), or a [`Refusal`] with the reason. Random ids and
-//! choices come in as arguments. The controller's leader proposes one entry at a time, and only if it was decided on
-//! the newest state ([`Controller::version`]).
+//! The broker that receives a request validates it with one of the `decide_*` functions, which are grouped into one file per subject. Each returns either [`Record`]s to propose as a single entry ([`record::encode_entry`]) or a [`Refusal`] with the reason. Random IDs and choices are passed in as arguments. The controller's leader proposes one entry at a time, and only if the entry was decided on the latest state ([`Controller::version`]).
 //!
 //! # Invariants
-//! - A topic's name, its id, and its name with `.` read as `_`, each belong to one topic only.
-//! - Incarnations and producer ids are handed out once, even if their replica or producer is gone.
-//! - A partition has at least one replica, and no two on one broker.
+//! - Topic names and topic IDs are unique. Names are also unique after replacing `.` with `_`.
+//! - Incarnations and producer IDs are never reused, even after their replica or producer is gone.
+//! - A partition has at least one replica, and at most one replica per broker.
 //!
-//! `Machine::apply` keeps these whatever an entry holds: every replica skips a record that does not fit the state. So
-//! a proposer learns from the state after its entry whether a record took effect (a topic id is never used twice).
+//! `Machine::apply` preserves these invariants for any entry, because every replica skips records that are invalid in the current state. To learn whether a record took effect, the proposer inspects the state after its entry is applied. This check is reliable because topic IDs are never reused.
 
 pub mod balance;
 pub mod brokers;

@@ -1,8 +1,6 @@
-//! Partitions whose group does not have the replicas yet that it is to have.
+//! Tracks partitions whose Raft membership does not yet match their target replicas.
 //!
-//! The list of a partition's replicas says what is wanted. The partition is *moving* until its leader reports that the
-//! group has just these ([`Record::ReplicasSettled`]). Until then, added replicas do not vote yet. Removed ones still
-//! may, so their brokers keep them.
+//! A partition's replica list is the desired state. A reassignment is pending until the partition's leader reports that the Raft group consists of exactly these replicas ([`Record::ReplicasSettled`]). Until then, added replicas do not vote. Removed replicas may still vote, so their brokers keep them.
 
 use std::collections::BTreeSet;
 
@@ -12,38 +10,38 @@ use super::record::{Record, Topic};
 use super::state::Controller;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, RaftIndex, ReplicaId};
 
-/// Replicas that an internal topic's partitions are to have, once there are as many brokers.
+/// The target replication factor of internal topics, reached once the cluster has enough brokers.
 const INTERNAL_REPLICAS: usize = 3;
-/// The most partitions that one entry raises.
+/// The maximum number of partitions whose replication factor is increased in one entry.
 const RAISED_MAX: usize = 64;
 
 impl Controller {
-    /// What is still to change in a partition's group; none if nothing is.
+    /// Returns the pending membership change of a partition, if any.
     #[must_use]
     pub fn pending_move(&self, partition: PartitionId) -> Option<&PendingMove> {
         self.moving.get(&partition)
     }
 
-    /// All partitions that are moving.
+    /// Iterates over all partitions with a pending membership change.
     pub fn all_moving(&self) -> impl Iterator<Item = (PartitionId, &PendingMove)> {
         self.moving.iter().map(|(partition, moving)| (*partition, moving))
     }
 
-    /// The replicas that clients are told of. As in Kafka, those that are to be removed come last until they are gone.
+    /// Returns the replicas that are reported to clients. As in Kafka, replicas that are being removed are listed last until the reassignment completes.
     pub fn reported_replicas(&self, partition: PartitionId) -> impl Iterator<Item = ReplicaId> {
         let moving = self.moving.get(&partition).filter(|moving| moving.original_replicas.is_some());
         let removing = moving.map(|moving| moving.removing.as_slice()).unwrap_or_default();
         self.replicas(partition).unwrap_or_default().iter().chain(removing).copied()
     }
 
-    /// The brokers whose replicas a partition's group counts on now, without those that are still being filled.
+    /// Returns the brokers that currently host a partition's data, excluding those whose replicas are still catching up.
     #[must_use]
     pub fn holders(&self, partition: PartitionId) -> Vec<BrokerId> {
         let adding = self.moving.get(&partition).map(|moving| moving.adding.as_slice()).unwrap_or_default();
         self.reported_replicas(partition).filter(|replica| !adding.contains(replica)).map(|it| it.broker).collect()
     }
 
-    /// Reports that a group has the replicas that `since` asked for. Yields nothing if that is known or outdated.
+    /// Returns the record that completes the reassignment requested at index `since`, given that the Raft group now consists of `replicas`. Returns no records if the reassignment is already complete or has been superseded.
     #[must_use]
     pub fn decide_settled(
         &self,
@@ -59,8 +57,7 @@ impl Controller {
         vec![Record::ReplicasSettled { partition, replicas: wanted.to_vec(), since }]
     }
 
-    /// Gives more replicas to partitions of internal topics that were created when there were fewer brokers. A few are
-    /// raised at a time, on live brokers that hold the fewest.
+    /// Returns the records that increase the replication factor of internal topics that were created when the cluster had fewer brokers. Each call handles a limited number of partitions and places new replicas on the live brokers with the fewest internal replicas.
     #[must_use]
     pub fn decide_replicate_internal(&self, is_alive: impl Fn(BrokerId) -> bool) -> Vec<Record> {
         let staying: Vec<BrokerId> = self.placeable_brokers().collect();
@@ -71,6 +68,7 @@ impl Controller {
         for replica in internal().flat_map(|topic| topic.partitions.iter().flatten()) {
             held.entry(replica.broker).and_modify(|count| *count += 1);
         }
+
         let mut incarnation = self.next_incarnation;
         let mut records = Vec::new();
         let partitions =
@@ -80,6 +78,7 @@ impl Controller {
             if replicas.len() >= wanted || self.moving.contains_key(&partition) || records.len() == RAISED_MAX {
                 continue;
             }
+
             let mut raised = replicas.clone();
             while raised.len() < wanted {
                 let is_free = |broker: &BrokerId| raised.iter().all(|replica| replica.broker != *broker);
@@ -97,7 +96,7 @@ impl Controller {
         records
     }
 
-    /// All replicas of a partition's group, including those that are to be removed.
+    /// Returns all replicas in a partition's Raft group, including those that are being removed.
     pub(super) fn in_group(&self, partition: PartitionId) -> Vec<ReplicaId> {
         let removing = self.moving.get(&partition).map(|moving| moving.removing.as_slice()).unwrap_or_default();
         self.replicas(partition).unwrap_or_default().iter().chain(removing).copied().collect()
@@ -117,8 +116,9 @@ impl Controller {
         if present.is_empty() || wanted.is_empty() || distinct.len() != wanted.len() {
             return false;
         }
+
         let last = self.moving.remove(&partition).unwrap_or_default();
-        let first = self.replicas(partition).expect("has replicas").to_vec();
+        let first = self.replicas(partition).expect("the partition has replicas").to_vec();
         let still_added = last.adding.into_iter().filter(|replica| wanted.contains(replica));
         let before = last.original_replicas.unwrap_or_else(|| first.clone());
         let moving = PendingMove {
@@ -128,6 +128,7 @@ impl Controller {
             original_replicas: Some(before).filter(|before| !are_same(before, &wanted)),
             since: at,
         };
+
         self.founders.entry(partition).or_insert(first);
         self.set_replicas(partition, wanted);
         self.next_incarnation = next;
@@ -146,13 +147,13 @@ impl Controller {
         let is_meant = |moving: &PendingMove| since.is_none_or(|since| since == moving.since);
         let fits = self.replicas(partition) == Some(replicas) && self.moving.get(&partition).is_some_and(is_meant);
         if fits {
-            // The group works, so it needs no refounding.
+            // The group has committed a membership change, so it has a quorum and needs no recovery.
             self.without_majority.remove(&partition);
         }
         fits && self.moving.remove(&partition).is_some()
     }
 
-    /// Drops a replica that was to be removed and has lost its data: it must not vote.
+    /// Drops a replica that lost its data while it was being removed. Such a replica must not vote again.
     pub(super) fn drop_replica(&mut self, partition: PartitionId, replica: ReplicaId, at: RaftIndex) -> bool {
         let Some(moving) = self.moving.get_mut(&partition) else { return false };
         let count = moving.removing.len();
@@ -166,7 +167,7 @@ impl Controller {
         fits
     }
 
-    /// Notes that `new` stands where `old` stood, and does not vote yet.
+    /// Records that the replica `new` replaces `old` and is not a voter yet.
     pub(super) fn note_replaced(&mut self, partition: PartitionId, old: ReplicaId, new: ReplicaId, at: RaftIndex) {
         let moving = self.moving.entry(partition).or_default();
         let count = moving.adding.len();

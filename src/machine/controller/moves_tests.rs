@@ -18,7 +18,7 @@ fn apply(state: &mut Controller, records: &[Record]) {
     state
         .apply(Committed { id: LogId { term: Term(1), index: RaftIndex(1) }, payload: Payload::Command(&entry) })
         .unwrap();
-    assert_eq!(Controller::restore(&state.snapshot()).as_ref(), Ok(&*state), "what is on its way is in snapshots");
+    assert_eq!(Controller::restore(&state.snapshot()).as_ref(), Ok(&*state), "snapshots include reassignments");
 }
 
 fn join(state: &mut Controller, broker: i32) {
@@ -27,7 +27,7 @@ fn join(state: &mut Controller, broker: i32) {
     apply(state, &joining.records);
 }
 
-/// A cluster with a topic of that name, created when there were so many brokers.
+/// Creates a cluster of `brokers` brokers with one topic called `name`.
 fn made(name: &str, brokers: i32, replication_factor: i16) -> Controller {
     let mut state = Controller::default();
     let founded = state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
@@ -50,7 +50,7 @@ fn internal_topics_get_their_replicas_as_brokers_join() {
     join(&mut state, 2);
     join(&mut state, 3);
     join(&mut state, 4);
-    assert_eq!(state.decide_replicate_internal(|broker| broker == BrokerId(1)), [], "no broker is there to take them");
+    assert_eq!(state.decide_replicate_internal(|broker| broker == BrokerId(1)), [], "no other broker is online");
     let first = replicas(&state)[0];
     let raised = state.decide_replicate_internal(|_| true);
     apply(&mut state, &raised);
@@ -61,9 +61,9 @@ fn internal_topics_get_their_replicas_as_brokers_join() {
         assert_eq!(state.pending_move(id).unwrap().adding.len(), 2);
     }
     let held = |broker| state.replicas_on(BrokerId(broker)).count();
-    assert!([2, 3, 4].iter().all(|broker| (2..=3).contains(&held(*broker))), "they are shared out");
-    assert_eq!(replicas(&state)[0], first, "the leader stays");
-    assert_eq!(state.initial_replicas(PARTITION).unwrap(), [first], "the others are told");
+    assert!([2, 3, 4].iter().all(|broker| (2..=3).contains(&held(*broker))), "the new replicas are spread evenly");
+    assert_eq!(replicas(&state)[0], first, "the preferred leader is unchanged");
+    assert_eq!(state.initial_replicas(PARTITION).unwrap(), [first], "added replicas do not bootstrap the group");
     assert_eq!(state.decide_replicate_internal(|_| true), [], "one step at a time");
 }
 
@@ -92,8 +92,8 @@ fn a_partition_moves_until_its_leader_says_that_it_is_there() {
     };
     assert_eq!(state.pending_move(PARTITION), Some(&moving));
     let old: BTreeSet<_> = before.iter().copied().collect();
-    assert_eq!(state.decide_settled(PARTITION, &old, since), [], "it is not as it is to be");
-    // Cancelled before it has got anywhere: the new replica has to go, and the one that was to go stays.
+    assert_eq!(state.decide_settled(PARTITION, &old, since), [], "the group has not reached the target");
+    // Canceling the reassignment immediately removes the new replica and keeps the one that was being removed.
     let mut cancelled = state.clone();
     apply(&mut cancelled, &[Record::ReplicasChanged { partition: PARTITION, replicas: before.clone() }]);
     let back =
@@ -102,7 +102,7 @@ fn a_partition_moves_until_its_leader_says_that_it_is_there() {
     let settled = state.decide_settled(PARTITION, &wanted.iter().copied().collect(), since);
     assert_eq!(settled, [Record::ReplicasSettled { partition: PARTITION, replicas: wanted.clone(), since }]);
     apply(&mut cancelled, &settled);
-    assert!(cancelled.pending_move(PARTITION).is_some(), "that was about what was wanted before");
+    assert!(cancelled.pending_move(PARTITION).is_some(), "the report is for the canceled reassignment");
     apply(&mut state, &settled);
     assert_eq!((state.pending_move(PARTITION), replicas(&state)), (None, wanted));
 }
@@ -115,7 +115,7 @@ fn replicas_that_were_handed_out_before_or_share_a_broker_are_not_taken() {
     let again = ReplicaId { broker: first.broker, incarnation: Incarnation(2_000) };
     for wanted in [vec![], vec![first, again], vec![ReplicaId { incarnation: Incarnation(1), ..first }, second]] {
         let records = [Record::ReplicasChanged { partition: PARTITION, replicas: wanted.clone() }];
-        // An entry with an empty list cannot even be read.
+        // An entry with an empty replica list fails to decode, so it cannot be applied.
         if !wanted.is_empty() {
             apply(&mut state, &records);
             assert_eq!(state.replicas(PARTITION), before.replicas(PARTITION), "{wanted:?}");
@@ -134,12 +134,12 @@ fn a_replica_that_has_forgotten_is_on_its_way_until_it_is_filled() {
     let records = state.decide_replace_replicas(&[(PARTITION, new)]);
     apply(&mut state, &records);
     let newer = replicas(&state)[1];
-    assert_eq!(state.pending_move(PARTITION).unwrap().adding, [newer], "it has forgotten again");
+    assert_eq!(state.pending_move(PARTITION).unwrap().adding, [newer], "the replacement also lost its data");
     let alone = made("orders", 1, 1);
     let mut state = alone;
     let records = state.decide_replace_replicas(&[(PARTITION, replicas(&state)[0])]);
     apply(&mut state, &records);
-    assert_eq!(state.pending_move(PARTITION), None, "no replica could fill it");
+    assert_eq!(state.pending_move(PARTITION), None, "there is no other replica to catch up from");
 }
 
 #[test]
@@ -169,10 +169,10 @@ fn brokers_that_are_away_are_filled_later_if_most_are_there() {
         Some(topic.partitions.iter().map(brokers).collect::<Vec<_>>())
     };
     for placed in decide(&[2], 3).unwrap() {
-        assert_eq!((placed.len(), placed[2]), (3, 2), "the last place is that of the broker that is away");
+        assert_eq!((placed.len(), placed[2]), (3, 2), "the offline broker is listed last");
     }
     assert!(decide(&[2], 2).unwrap().iter().flatten().all(|broker| *broker != 2));
-    assert_eq!(decide(&[2, 3], 3), None, "nothing could be written");
+    assert_eq!(decide(&[2, 3], 3), None, "the partitions would have no quorum");
     assert_eq!(decide(&[2, 3], 2), None);
     assert!(decide(&[2, 3], 1).is_some());
 }
@@ -186,7 +186,7 @@ fn the_bytes_of_moves_stay_as_they_are() {
         [&[tag][..], &[1; 16], &[0, 0, 0, 0], &[0, 0, 0, 1], &[0, 0, 0, 3], &[0, 0, 0, 0, 0, 0, 0, 4]].concat()
     };
     assert_eq!(encode_entry(&[changed]), bytes(12));
-    assert_eq!(decode_entry(&bytes(13)), Ok(vec![settled(RaftIndex(0))]), "as it was written once");
+    assert_eq!(decode_entry(&bytes(13)), Ok(vec![settled(RaftIndex(0))]), "the legacy encoding still decodes");
     let since = [bytes(14), vec![0, 0, 0, 0, 0, 0, 0, 5]].concat();
     assert_eq!(encode_entry(&[settled(RaftIndex(5))]), since);
     let dropped = Record::ReplicaDropped { partition: PARTITION, replica };

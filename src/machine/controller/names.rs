@@ -1,8 +1,8 @@
-//! Which names topics may have.
+//! Topic name validation and the names of internal topics.
 
 use super::refusal::{Kind, Refusal};
 
-/// The longest topic name, in bytes (Kafka's limit: it becomes part of a file's name there).
+/// The maximum length of a topic name, in bytes. This matches Kafka, which uses the topic name in file names.
 pub const NAME_BYTES_MAX: usize = 249;
 
 /// The topic whose partitions coordinate groups.
@@ -14,19 +14,19 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The names of internal topics.
 pub(super) const INTERNAL: [&str; 3] = [OFFSETS_TOPIC, "__share_group_state", TRANSACTIONS_TOPIC];
 
-/// Kafka's own name for the controller's log, which no topic may have.
+/// The name of Kafka's metadata log, which is reserved and cannot be used for a topic.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// Whether the topic is internal: clients may not write to it.
+/// Returns whether the topic is internal. Clients may not produce to internal topics.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// Checks a name by itself.
+/// Validates a topic name, without checking for conflicts with existing topics.
 ///
 /// # Errors
-/// [`Kind::InvalidTopic`], or [`Kind::InvalidRequest`] for the one reserved name.
+/// Returns [`Kind::InvalidTopic`] for an illegal name, or [`Kind::InvalidRequest`] for the reserved name `__cluster_metadata`.
 pub fn check_name(name: &str) -> Result<(), Refusal> {
     let invalid = |why: &str| Err(Refusal::new(Kind::InvalidTopic, format!("Topic name is invalid: {why}")));
     match name {
@@ -37,7 +37,7 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
             let message = format!("Creation of internal topic {CLUSTER_METADATA} is prohibited.");
             Err(Refusal::new(Kind::InvalidRequest, message))
         }
-        // Kafka counts characters; in a legal name, each of them is one byte.
+        // Kafka limits the number of characters. In a legal name, every character is one byte.
         name if name.encode_utf16().count() > NAME_BYTES_MAX => {
             invalid(&format!("the length of '{name}' is longer than the max allowed length {NAME_BYTES_MAX}"))
         }
@@ -48,7 +48,7 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Returns the name as metrics would show it. Two names that are equal here collide.
+/// Returns the topic name as it appears in metric names, with `.` replaced by `_`. Two topics collide if their keys are equal.
 pub(super) fn collision_key(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -1,23 +1,21 @@
-//! A change of a partition's replicas that is under way.
+//! An in-progress change to a partition's replica set.
 
 use super::record;
 use crate::ids::{RaftIndex, ReplicaId};
 use crate::machine::state_codec::{Reader, StateError, Writer};
 
-/// What is still to change in a partition's group.
+/// The membership changes that a partition's Raft group has yet to complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PendingMove {
-    /// Wanted replicas that do not vote yet.
+    /// The target replicas that are not voters yet.
     pub adding: Vec<ReplicaId>,
-    /// Replicas that are to be removed, and may still vote.
+    /// The replicas that are being removed and may still vote.
     pub removing: Vec<ReplicaId>,
-    /// Voters that have lost their disks. They count for the majority until the replicas in their places are filled.
+    /// Voters that have lost their disks. They count toward the quorum size until their replacements have caught up.
     pub lost_voters: Vec<ReplicaId>,
-    /// The replicas before the reassignment in progress, in order, to go back to if it is cancelled. None if a replica
-    /// is only rebuilt, or the reassignment was cancelled.
+    /// The ordered replica list from before the current reassignment, which is restored on cancellation. `None` if a replica is only being rebuilt or the reassignment was canceled.
     pub original_replicas: Option<Vec<ReplicaId>>,
-    /// The entry that last changed what is wanted. A leader's report names it: the same replicas may have been wanted
-    /// before, and others in between.
+    /// The index of the entry that last changed the target replicas. The leader includes this index when it reports completion, so that a stale report cannot complete a later reassignment to the same replicas.
     pub since: RaftIndex,
 }
 
@@ -36,13 +34,14 @@ impl PendingMove {
 
     pub(super) fn read(from: &mut Reader<'_>, version: u8) -> Result<Self, StateError> {
         let replicas = |from: &mut Reader<'_>| -> Result<Vec<ReplicaId>, StateError> {
-            let count = from.count(record::REPLICA_BYTES, "replicas on their way")?;
+            let count = from.count(record::REPLICA_BYTES, "replicas in a reassignment")?;
             (0..count).map(|_| record::read_replica(from)).collect()
         };
         let (adding, removing) = (replicas(from)?, replicas(from)?);
         if version < 3 {
             return Ok(Self { adding, removing, ..Self::default() });
         }
+
         let before = Some(replicas(from)?).filter(|before| !before.is_empty());
         let since = RaftIndex(from.u64("entry")?);
         let gone = if version < 4 { Vec::new() } else { replicas(from)? };

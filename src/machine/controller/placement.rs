@@ -1,12 +1,13 @@
-//! Which brokers get the replicas of new partitions.
+//! Replica placement for new partitions.
 
 use crate::ids::BrokerId;
 
-/// Spreads partitions over brokers. Leaders take turns, and each round shifts the followers by one more, so that the
-/// load of a lost broker falls on all others. The caller draws `start` at random, to spread small topics, too.
+/// Assigns the replicas of `partitions` new partitions to `brokers`.
+///
+/// Leaders are assigned round-robin. Each round shifts the followers by one more broker, so that a failed broker's load is spread over all other brokers. The caller picks `start` at random so that small topics are spread evenly too.
 ///
 /// # Panics
-/// When there are fewer brokers than replicas, or `replicas` is 0.
+/// Panics if there are fewer brokers than replicas, or if `replicas` is 0.
 #[must_use]
 pub fn spread(brokers: &[BrokerId], partitions: usize, replicas: usize, start: u32) -> Vec<Vec<BrokerId>> {
     assert!(replicas >= 1 && replicas <= brokers.len(), "{replicas} replicas on {} brokers", brokers.len());

@@ -1,35 +1,34 @@
-//! Decisions about reassignments: clients choose the brokers of a partition's replicas (KIP-455).
+//! Decides partition reassignments that clients request (KIP-455).
 
 use super::record::Record;
 use super::refusal::{Kind, Refusal};
 use super::state::Controller;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, ReplicaId};
 
-/// A client's request for other replicas of a partition.
+/// A client's request to reassign one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReassignmentRequest {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: i32,
-    /// The brokers that are to have a replica, the preferred leader first; none cancels the present reassignment.
+    /// The target brokers, with the preferred leader first. `None` cancels the current reassignment.
     pub brokers: Option<Vec<BrokerId>>,
 }
 
 /// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassigning {
-    /// All brokers with a replica, including those that are to lose it.
+    /// All brokers that host a replica, including those whose replica is being removed.
     pub replicas: Vec<BrokerId>,
-    /// The brokers that had none before.
+    /// The brokers that are gaining a replica.
     pub adding: Vec<BrokerId>,
-    /// The brokers that are to lose theirs.
+    /// The brokers whose replica is being removed.
     pub removing: Vec<BrokerId>,
 }
 
 impl Controller {
-    /// Decides about each partition by itself. Yields nothing for one that already has these replicas. `may_resize`
-    /// allows another number of them.
+    /// Decides each requested reassignment independently. The result is `Ok(None)` for a partition that already has the requested replicas. `may_resize` allows the replication factor to change.
     #[must_use]
     pub fn decide_reassign(
         &self,
@@ -46,6 +45,7 @@ impl Controller {
                 }
                 None => self.brokers_before(partition)?,
             };
+
             let present = self.in_group(partition);
             let replicas = brokers.into_iter().map(|broker| {
                 present.iter().find(|replica| replica.broker == broker).copied().unwrap_or_else(|| {
@@ -61,10 +61,10 @@ impl Controller {
         request.iter().map(decide).collect()
     }
 
-    /// Finds a partition by its topic's name.
+    /// Looks up a partition by topic name and partition index.
     ///
     /// # Errors
-    /// [`Kind::UnknownTopic`], also for an unknown partition.
+    /// Returns [`Kind::UnknownTopic`] if the topic or the partition does not exist.
     pub fn find_partition(&self, topic: &str, partition: i32) -> Result<PartitionId, Refusal> {
         let unknown = |what: String| Refusal::new(Kind::UnknownTopic, format!("Unable to find {what}."));
         let found = self.topic(topic).ok_or_else(|| unknown(format!("a topic named {topic}")))?;
@@ -85,16 +85,17 @@ impl Controller {
             let message = format!("The replication factor is changed from {from} to {to}");
             return Err(Refusal::new(Kind::InvalidReplicationFactor, message));
         }
+
         let is_new = |broker: &&BrokerId| present.iter().all(|replica| replica.broker != **broker);
         let new: Vec<BrokerId> = brokers.iter().filter(is_new).copied().collect();
         self.check_none_draining(&new)
     }
 
-    /// The brokers that had a partition's replicas before the reassignment in progress.
+    /// Returns the brokers that hosted a partition before its current reassignment.
     fn brokers_before(&self, partition: PartitionId) -> Result<Vec<BrokerId>, Refusal> {
         let before =
             self.pending_move(partition).and_then(|moving| moving.original_replicas.as_deref()).unwrap_or_default();
-        // A broker that was removed from the cluster since then had lost its replica before.
+        // Skip brokers that have since been removed from the cluster. They no longer hosted a replica when they were removed.
         let brokers: Vec<BrokerId> =
             before.iter().map(|replica| replica.broker).filter(|broker| self.brokers.contains_key(broker)).collect();
         if brokers.is_empty() {
@@ -103,7 +104,7 @@ impl Controller {
         Ok(brokers)
     }
 
-    /// A partition's reassignment in progress; none if a replica is only rebuilt.
+    /// Returns a partition's ongoing reassignment, if any. Rebuilding a replica does not count as a reassignment.
     #[must_use]
     pub fn reassigning(&self, partition: PartitionId) -> Option<Reassigning> {
         let moving = self.pending_move(partition)?;

@@ -16,7 +16,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Four brokers, and a topic with one partition on some of them.
+    /// Creates a four-broker cluster with a single-partition topic whose replicas are on `brokers`.
     fn with(brokers: &[i32]) -> Self {
         let mut cluster = Self { state: Controller::default(), index: 1 };
         let founded = cluster.state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
@@ -69,7 +69,7 @@ impl Cluster {
         self.replicas().into_iter().map(|replica| replica.broker.0).collect()
     }
 
-    /// As ListPartitionReassignments shows it.
+    /// Returns the replicas, adding replicas and removing replicas that ListPartitionReassignments would report.
     fn shown(&self) -> Option<(Vec<i32>, Vec<i32>, Vec<i32>)> {
         let ids = |brokers: Vec<BrokerId>| brokers.into_iter().map(|broker| broker.0).collect();
         self.state.reassigning(PARTITION).map(|it| (ids(it.replicas), ids(it.adding), ids(it.removing)))
@@ -87,9 +87,9 @@ fn replicas_are_replaced_and_shown_on_their_way() {
     let before = cluster.replicas();
     cluster.reassign(Some(&[4, 2, 3]));
     assert_eq!(cluster.shown(), Some((vec![4, 2, 3, 1], vec![4], vec![1])));
-    assert_eq!(cluster.replicas()[1..], before[1..], "who stays is not touched");
+    assert_eq!(cluster.replicas()[1..], before[1..], "the retained replicas are unchanged");
     let holders = cluster.state.holders(PARTITION);
-    assert_eq!(holders, [2, 3, 1].map(BrokerId), "the new one does not count yet");
+    assert_eq!(holders, [2, 3, 1].map(BrokerId), "the new replica is still catching up");
     let settled = cluster.settled();
     cluster.apply(&settled);
     assert_eq!((cluster.shown(), cluster.wanted()), (None, vec![4, 2, 3]));
@@ -98,7 +98,7 @@ fn replicas_are_replaced_and_shown_on_their_way() {
 #[test]
 fn another_order_needs_no_move() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    assert_eq!(cluster.decide(Some(&[1, 2, 3]), true), Ok(None), "it is so");
+    assert_eq!(cluster.decide(Some(&[1, 2, 3]), true), Ok(None), "the partition already has these replicas");
     cluster.reassign(Some(&[3, 2, 1]));
     assert_eq!((cluster.shown(), cluster.wanted()), (None, vec![3, 2, 1]));
 }
@@ -128,11 +128,11 @@ fn what_is_called_off_goes_back_to_where_it_was() {
     assert_eq!(cluster.replicas(), before);
     assert_eq!(cluster.shown(), None);
     let moving = cluster.state.pending_move(PARTITION).unwrap();
-    assert_eq!(moving.removing.iter().map(|it| it.broker.0).collect::<Vec<_>>(), [4], "it has to go yet");
+    assert_eq!(moving.removing.iter().map(|it| it.broker.0).collect::<Vec<_>>(), [4], "the removal is pending");
     assert_eq!(cluster.decide(None, true).unwrap_err().kind, Kind::NoReassignment);
 }
 
-/// A leader's report about an earlier reassignment must not end a later one to the same replicas.
+/// A leader's completion report for an earlier reassignment must not complete a later reassignment to the same replicas.
 #[test]
 fn a_report_of_an_earlier_wish_does_not_end_a_later_one() {
     let mut cluster = Cluster::with(&[1]);
@@ -142,7 +142,7 @@ fn a_report_of_an_earlier_wish_does_not_end_a_later_one() {
     cluster.reassign(Some(&[2]));
     assert_eq!(cluster.shown(), Some((vec![2, 1], vec![2], vec![1])));
     cluster.apply(&early);
-    assert!(cluster.shown().is_some(), "broker 1 must keep what it has until broker 2 has all of it");
+    assert!(cluster.shown().is_some(), "broker 1 must keep its replica until broker 2 has caught up");
     let settled = cluster.settled();
     cluster.apply(&settled);
     assert_eq!(cluster.state.pending_move(PARTITION), None);
@@ -173,7 +173,7 @@ fn what_cannot_be_is_refused_partition_by_partition() {
     assert!(kinds[6].is_ok());
 }
 
-/// A replica that was to be removed has lost its disk: it must not open as the voter that it was.
+/// A replica that loses its disk while it is being removed must not reopen as a voter.
 #[test]
 fn a_replica_that_was_to_go_and_has_forgotten_is_dropped() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
@@ -181,11 +181,11 @@ fn a_replica_that_was_to_go_and_has_forgotten_is_dropped() {
     cluster.reassign(Some(&[4, 2, 3]));
     let early = cluster.settled();
     cluster.join(1, 9);
-    assert_eq!(cluster.shown(), Some((vec![4, 2, 3], vec![4], vec![])), "broker 1 has it no more");
-    assert_eq!(cluster.state.decide_replace_replicas(&[(PARTITION, first)]), [], "once is enough");
+    assert_eq!(cluster.shown(), Some((vec![4, 2, 3], vec![4], vec![])), "broker 1 no longer has a replica");
+    assert_eq!(cluster.state.decide_replace_replicas(&[(PARTITION, first)]), [], "the replica is already dropped");
     cluster.apply(&early);
     assert!(cluster.shown().is_some());
-    // Once that is cancelled, the replica begins anew there.
+    // Canceling the reassignment creates a new, empty replica on broker 1.
     cluster.reassign(None);
     assert_eq!(cluster.wanted(), [1, 2, 3]);
     assert!(cluster.replicas()[0].incarnation > first.incarnation);
@@ -202,7 +202,7 @@ fn a_rebuilt_replica_is_no_reassignment() {
     assert_eq!(cluster.state.holders(PARTITION), [1, 3].map(BrokerId));
     cluster.reassign(Some(&[1, 2, 4]));
     assert_eq!(cluster.shown(), Some((vec![1, 2, 4, 3], vec![4], vec![3])));
-    // The target loses its disk, too: a new incarnation of it is filled.
+    // The target broker also loses its disk, so its replica is rebuilt under a new incarnation.
     let target = cluster.replicas()[2];
     cluster.join(4, 9);
     assert!(cluster.replicas()[2].incarnation > target.incarnation && target.incarnation > Incarnation(0));

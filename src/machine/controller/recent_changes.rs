@@ -1,33 +1,33 @@
-//! The bounded list of the changes that were applied last.
+//! A bounded history of the most recently applied controller changes.
 
 use std::collections::VecDeque;
 
 use super::scope::Span;
 use crate::ids::RaftIndex;
 
-/// Changes that are remembered: as many topics may be created while a broker opens those before.
+/// The maximum number of changes in the history. This many topics can be created while a broker is still opening earlier ones, without forcing a full scan.
 pub(super) const REMEMBERED_MAX: usize = 4096;
 
-/// What one record has changed.
+/// The partitions and topic that one record changed.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) at: RaftIndex,
     pub(super) span: Span,
-    /// The name of a topic that was created, deleted or extended.
+    /// The topic name, if the record created, deleted or expanded a topic.
     pub(super) topic: Option<String>,
 }
 
-/// See the module's documentation.
+/// The most recently applied changes, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
-    /// Changes up to this entry are no longer known.
+    /// The history is incomplete up to and including this index.
     forgotten: RaftIndex,
-    /// The last entry that has changed what clients may do.
+    /// The index of the last entry that changed the ACLs or their enforcement.
     pub(super) rights_changed: RaftIndex,
     pub(super) latest: VecDeque<Change>,
 }
 
-/// States are equal whatever changes have led to them.
+/// Always equal, so that the change history is ignored when controller states are compared.
 impl PartialEq for Changes {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -37,7 +37,7 @@ impl PartialEq for Changes {
 impl Eq for Changes {}
 
 impl Changes {
-    /// No changes yet: the state was restored from a snapshot.
+    /// Creates an empty history for a state that was restored from a snapshot at `version`.
     pub(super) fn after(version: RaftIndex) -> Self {
         Self { forgotten: version, ..Self::default() }
     }
@@ -49,7 +49,7 @@ impl Changes {
         }
     }
 
-    /// The changes after the entry `version`, latest first; none if they are no longer known.
+    /// Returns the changes after `version`, newest first, or `None` if the history does not reach back that far.
     pub(super) fn since(&self, version: RaftIndex) -> Option<impl Iterator<Item = &Change>> {
         let is_later = move |change: &&Change| change.at > version;
         (version >= self.forgotten).then(|| self.latest.iter().rev().take_while(is_later))

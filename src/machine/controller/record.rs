@@ -1,4 +1,4 @@
-//! The records in the controller's entries, with numbered tags. Tags are stored, so none is ever reused.
+//! The records in the controller's log entries, and their encoding. Record tags are persisted and must never be reused.
 
 use std::fmt;
 
@@ -22,28 +22,28 @@ const REPLICA_REPLACED: u8 = 9;
 const BROKER_DESCRIBED: u8 = 10;
 const CONTROLLER_REPLICA: u8 = 11;
 const REPLICAS_CHANGED: u8 = 12;
-/// No longer written: it lacks the entry that asked for the replicas.
+/// A legacy tag that is no longer written, because its record lacks the index of the entry that requested the reassignment.
 const REPLICAS_SETTLED: u8 = 13;
 const BROKER_LOST: u8 = 40;
 const REPLICA_REFOUNDED: u8 = 41;
 const REPLICAS_SETTLED_SINCE: u8 = 14;
 const REPLICA_DROPPED: u8 = 15;
 const BROKER_REMOVED: u8 = 16;
-/// Of level 2. Records that are added later belong to level 2 or above.
+/// Requires cluster version 2. Every record type added after this one also requires cluster version 2 or higher.
 const LEVEL_RAISED: u8 = 17;
-/// Of level 4.
+/// Requires cluster version 4.
 const ACCESS: u8 = 18;
 
-// Kafka's numbers of resource types; the last is Ottla's own.
+// Kafka's resource type codes. `RESOURCE_ALL_BROKERS` is specific to Ottla.
 const RESOURCE_TOPIC: u8 = 2;
 const RESOURCE_BROKER: u8 = 4;
 const RESOURCE_ALL_BROKERS: u8 = 100;
 
 pub(super) const REPLICA_BYTES: usize = 4 + 8;
-/// The id, and three lengths.
+/// The minimum encoded size of a topic: its ID and three length fields.
 pub(super) const TOPIC_BYTES_MIN: usize = 16 + 4 + 4 + 4;
 
-/// A data directory's id, drawn when it was set up. It shows whether a broker still has the disk that it joined with.
+/// The random ID assigned to a data directory when it is initialized. Used to detect whether a broker still has the disk that it joined with.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DirectoryId(pub [u8; 16]);
 
@@ -59,158 +59,157 @@ impl fmt::Debug for DirectoryId {
     }
 }
 
-/// How clients and other brokers reach a broker.
+/// The addresses at which clients and other brokers reach a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
-    /// Its address for other brokers (`host:port`); empty if there are no others.
+    /// The inter-broker address (`host:port`). Empty in a single-broker cluster.
     pub cluster: String,
-    /// Its host for clients.
+    /// The host advertised to clients.
     pub kafka_host: String,
-    /// Its port for clients.
+    /// The port advertised to clients.
     pub kafka_port: u16,
-    /// Its rack; empty if none is set.
+    /// The broker's rack. Empty if not configured.
     pub rack: String,
 }
 
-/// What configs can be set on.
+/// A resource that configs can be set on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
     /// A topic.
     Topic(TopicId),
     /// One broker.
     Broker(BrokerId),
-    /// All brokers.
+    /// The cluster-wide default for all brokers.
     AllBrokers,
 }
 
-/// One change to the cluster.
+/// A single change to the cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The cluster was founded.
+    /// The cluster was bootstrapped.
     ClusterFounded {
-        /// The cluster's id.
+        /// The cluster ID.
         cluster_id: String,
     },
-    /// A broker joined, or came back with another data directory.
+    /// A broker joined, or rejoined with a different data directory.
     BrokerJoined {
-        /// The broker.
+        /// The broker ID.
         broker: BrokerId,
-        /// Its data directory.
+        /// The ID of the broker's data directory.
         directory: DirectoryId,
     },
-    /// A broker has reported how to reach it.
+    /// A broker registered its endpoints.
     BrokerDescribed {
-        /// The broker.
+        /// The broker ID.
         broker: BrokerId,
-        /// How to reach it.
+        /// The broker's addresses and rack.
         endpoints: Endpoints,
     },
-    /// A broker has a replica of the controller's group, in place of any earlier one.
+    /// A broker was given a replica in the controller's Raft group, replacing any replica that it had before.
     ControllerReplica {
-        /// The replica.
+        /// The new replica.
         replica: ReplicaId,
     },
     /// A topic was created.
     TopicCreated(Topic),
     /// A topic was deleted.
     TopicDeleted {
-        /// The topic.
+        /// The topic ID.
         topic: TopicId,
     },
     /// Partitions were added to a topic.
     PartitionsAdded {
-        /// The topic.
+        /// The topic ID.
         topic: TopicId,
-        /// The number of the first new one: how many there were before.
+        /// The index of the first new partition, which equals the previous partition count.
         first: PartitionIndex,
         /// The replicas of each new partition.
         partitions: Vec<Vec<ReplicaId>>,
     },
     /// A config was set.
     ConfigSet {
-        /// What it is set on.
+        /// The resource that the config is set on.
         resource: Resource,
-        /// The config.
+        /// The config name.
         name: String,
-        /// Its value.
+        /// The new value.
         value: String,
     },
-    /// A config has its default again.
+    /// A config was reset to its default.
     ConfigRemoved {
-        /// What it was set on.
+        /// The resource that the config was set on.
         resource: Resource,
-        /// The config.
+        /// The config name.
         name: String,
     },
-    /// A broker may hand out the producer ids from `first` up to, but not including, `next`.
+    /// A broker reserved the producer IDs in the range `first..next`.
     ProducerIdsReserved {
-        /// The first id.
+        /// The first ID of the reserved block.
         first: ProducerId,
-        /// The first id of the next block.
+        /// The first ID of the next block.
         next: ProducerId,
     },
-    /// A replica that has lost acknowledged entries starts again under a new incarnation.
+    /// A replica that has lost acknowledged entries was replaced by a new incarnation.
     ReplicaReplaced {
         /// The partition.
         partition: PartitionId,
-        /// The replica that has lost them.
+        /// The replica that lost the entries.
         old: ReplicaId,
-        /// The replica in its place, on the same broker.
+        /// The replacement replica, on the same broker.
         new: ReplicaId,
     },
-    /// A partition is to have other replicas. Its leader adds those that are new, and removes those not listed here.
+    /// A partition's target replicas changed. The partition's leader adds the new replicas and removes the unlisted ones.
     ReplicasChanged {
         /// The partition.
         partition: PartitionId,
-        /// The replicas that it is to have, the preferred leader first.
+        /// The target replicas, with the preferred leader first.
         replicas: Vec<ReplicaId>,
     },
-    /// A partition's group has the wanted replicas.
+    /// A partition's Raft membership now matches its target replicas.
     ReplicasSettled {
         /// The partition.
         partition: PartitionId,
-        /// The replicas that its leader has seen in the group.
+        /// The replicas that the partition's leader observed in the Raft group.
         replicas: Vec<ReplicaId>,
-        /// The entry that asked for them. 0 stands for any: early versions did not write it.
+        /// The index of the entry that requested these replicas. 0 matches any request, because early releases did not write this field.
         since: RaftIndex,
     },
-    /// A replica that was to be removed has lost its data, and never votes again.
+    /// A replica lost its data while it was being removed, and will never vote again.
     ReplicaDropped {
         /// The partition.
         partition: PartitionId,
-        /// The replica.
+        /// The dropped replica.
         replica: ReplicaId,
     },
     /// A broker without replicas was removed from the cluster.
     BrokerRemoved {
-        /// The broker.
+        /// The broker ID.
         broker: BrokerId,
     },
-    /// An operator has declared a broker gone for good: the data in its directory no longer counts.
+    /// An operator declared a broker permanently lost, which invalidates the data in its directory.
     BrokerLost {
-        /// The broker.
+        /// The broker ID.
         broker: BrokerId,
     },
-    /// The cluster's level was raised: brokers may use what it adds. Older versions cannot open their directories.
+    /// The cluster version was raised. Brokers may now use its features, and older releases can no longer open their data directories.
     LevelRaised {
-        /// The level.
+        /// The new cluster version.
         level: Level,
     },
-    /// A partition without its majority goes on from one replica's log. That replica gets a new incarnation, and is the
-    /// only voter at first.
+    /// A partition that lost its quorum was recovered from one replica's log. That replica gets a new incarnation and is initially the only voter.
     ReplicaRefounded {
         /// The partition.
         partition: PartitionId,
-        /// The replica whose log is taken.
+        /// The replica whose log is kept.
         old: ReplicaId,
-        /// The replica in its place, on the same broker.
+        /// The new incarnation of that replica, on the same broker.
         new: ReplicaId,
     },
     /// Users, ACLs, quotas or listeners have changed.
     Access(access::Change),
 }
 
-/// Encodes records as one entry: they take effect together.
+/// Encodes records as a single log entry, so that they take effect atomically.
 #[must_use]
 pub fn encode_entry(records: &[Record]) -> Bytes {
     let mut out = Writer::default();
@@ -220,10 +219,10 @@ pub fn encode_entry(records: &[Record]) -> Bytes {
     out.finish()
 }
 
-/// Reads what [`encode_entry`] wrote.
+/// Decodes an entry that [`encode_entry`] produced.
 ///
 /// # Errors
-/// When the bytes are damaged, or hold a record of a newer version.
+/// Returns an error if the entry is corrupt or contains a record from a newer release.
 pub fn decode_entry(bytes: &[u8]) -> Result<Vec<Record>, StateError> {
     let mut from = Reader::new(bytes);
     let mut records = Vec::new();
@@ -519,15 +518,15 @@ fn read_resource(from: &mut Reader<'_>) -> Result<Resource, StateError> {
     }
 }
 
-/// A topic.
+/// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its id, new on each creation.
+    /// The topic ID. A re-created topic gets a new ID.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// The replicas of each partition, the preferred leader first.
+    /// The replicas of each partition, with the preferred leader first.
     pub partitions: Vec<Vec<ReplicaId>>,
-    /// The configs set on it.
+    /// The topic's config overrides.
     pub configs: Values,
 }

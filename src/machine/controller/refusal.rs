@@ -1,6 +1,6 @@
-//! Why the controller refuses a request: a kind, which becomes Kafka's error code, and the message that clients print.
+//! The errors with which the controller rejects a request. Each has a kind, which maps to a Kafka error code, and a message for the client.
 
-/// The kinds of refusal, each with the Kafka error that it is.
+/// The kinds of controller errors. Each variant documents the Kafka error code that it maps to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// `INVALID_TOPIC_EXCEPTION`.
@@ -23,21 +23,21 @@ pub enum Kind {
     InvalidConfig,
     /// `INVALID_REQUEST`.
     InvalidRequest,
-    /// `POLICY_VIOLATION`: one of the limits.
+    /// `POLICY_VIOLATION`: the request would violate a cluster limit or precondition.
     Limit,
     /// `BROKER_ID_NOT_REGISTERED`.
     UnknownBroker,
-    /// `UNKNOWN_SERVER_ERROR`: there are no ids left to hand out.
+    /// `UNKNOWN_SERVER_ERROR`: all IDs have been allocated.
     Exhausted,
 }
 
-/// The refusal of a request, or of a part of one.
+/// The error with which the controller rejects a request or one item of a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// Which error it becomes.
+    /// The error kind, which determines the Kafka error code.
     pub kind: Kind,
-    /// The reason, for people; in Kafka's words where Kafka has some.
+    /// The human-readable reason, using Kafka's message where one exists.
     pub message: String,
 }
 

@@ -1,10 +1,10 @@
-//! A set of partitions, as ranges.
+//! A set of partitions, represented as ranges.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
 
-/// A range of partitions by topic and number, both ends included. Some of them may not exist.
+/// An inclusive range of partition IDs. The range may include partitions that do not exist.
 pub(super) type Span = (PartitionId, PartitionId);
 
 pub(super) const EVERYTHING: Span = (
@@ -12,27 +12,27 @@ pub(super) const EVERYTHING: Span = (
     PartitionId { topic: TopicId([u8::MAX; 16]), partition: PartitionIndex(i32::MAX) },
 );
 
-/// The partitions of a topic from `first` on.
+/// Returns the range that covers all partitions of `topic` starting at index `first`.
 pub(super) const fn from(topic: TopicId, first: PartitionIndex) -> Span {
     let last = PartitionIndex(i32::MAX);
     (PartitionId { topic, partition: first }, PartitionId { topic, partition: last })
 }
 
-/// Partitions to be looked at. Some of them may not exist.
+/// A set of partitions to process. The set may include partitions that do not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope(
-    /// In order, and without overlaps.
+    /// The ranges, sorted and non-overlapping.
     pub(super) Vec<Span>,
 );
 
 impl Scope {
-    /// All partitions.
+    /// Returns the scope that covers all partitions.
     #[must_use]
     pub fn all() -> Self {
         Self(vec![EVERYTHING])
     }
 
-    /// All partitions of a topic.
+    /// Returns the scope that covers all partitions of `topic`.
     #[must_use]
     pub fn topic(topic: TopicId) -> Self {
         Self(vec![from(topic, PartitionIndex(0))])
@@ -57,24 +57,24 @@ impl Scope {
         Self::new(self.0)
     }
 
-    /// Whether it is all partitions.
+    /// Returns whether the scope covers all partitions.
     #[must_use]
     pub fn is_all(&self) -> bool {
         self.0 == [EVERYTHING]
     }
 
-    /// The entries of a map for these partitions, in order.
+    /// Iterates in order over the entries of `map` that are in this scope.
     pub fn of<'a, T>(&'a self, map: &'a BTreeMap<PartitionId, T>) -> impl Iterator<Item = (PartitionId, &'a T)> {
         self.0.iter().flat_map(|(first, last)| map.range(*first..=*last)).map(|(id, value)| (*id, value))
     }
 
-    /// Takes the entries for these partitions out of a map, in order.
+    /// Removes the entries that are in this scope from `map` and returns them in order.
     pub fn take_from<T>(&self, map: &mut BTreeMap<PartitionId, T>) -> Vec<(PartitionId, T)> {
         let ids: Vec<PartitionId> = self.of(map).map(|(id, _)| id).collect();
         ids.into_iter().filter_map(|id| map.remove_entry(&id)).collect()
     }
 
-    /// The topics of these partitions; none if it is all partitions.
+    /// Returns the topics in this scope, or an empty set if the scope covers all partitions.
     #[must_use]
     pub fn topics(&self) -> BTreeSet<TopicId> {
         if self.is_all() { BTreeSet::new() } else { self.0.iter().map(|(first, _)| first.topic).collect() }

@@ -1,4 +1,4 @@
-//! The cluster's state: how it is read, how records fold into it, and its snapshot.
+//! The cluster metadata: its accessors, record application and snapshot encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,52 +17,54 @@ use crate::machine::topic_config::Values;
 use crate::machine::{Committed, Machine, MachineError, Payload};
 use crate::sync::order;
 
-/// The snapshot's version in level 1, the one that adds the level, and the one that adds users, ACLs and quotas.
+/// The snapshot format of cluster version 1.
 pub(super) const SNAPSHOT_VERSION: u8 = 4;
+/// The snapshot format that adds the cluster version.
 pub(super) const LEVEL_SNAPSHOT_VERSION: u8 = 5;
+/// The snapshot format that adds users, ACLs and quotas.
 pub(super) const ACCESS_SNAPSHOT_VERSION: u8 = 6;
 
-/// Partitions of all topics together, at most.
+/// The maximum total number of partitions in a cluster.
 pub const PARTITIONS_MAX: usize = 200_000;
-/// Partitions that one request creates at most (Kafka's own limit).
+/// The maximum number of partitions that one request may create (the same as in Kafka).
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
-/// Producer ids that a broker reserves at a time (Kafka's block size).
+/// The number of producer IDs that a broker reserves at a time (the same block size as in Kafka).
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
 
-/// A broker that has joined.
+/// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// The data directory that it joined with.
+    /// The ID of the data directory that the broker joined with.
     pub directory: DirectoryId,
-    /// How to reach the broker; none until it has reported that.
+    /// The broker's addresses, or `None` until the broker has registered them.
     pub endpoints: Option<Endpoints>,
-    /// Its replica of the controller's group; none in a cluster that has only ever had one broker.
+    /// The broker's replica in the controller's Raft group. `None` in a cluster that has only ever had one broker.
     pub controller: Option<ReplicaId>,
 }
 
-/// The state of the cluster.
+/// The controller's state machine, which holds the cluster metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Controller {
     pub(super) cluster_id: Option<String>,
     pub(super) brokers: BTreeMap<BrokerId, Broker>,
     pub(super) topics: BTreeMap<TopicId, Topic>,
     pub(super) names: BTreeMap<String, TopicId>,
-    /// Names with `.` read as `_`.
+    /// Topic IDs keyed by the topic name with `.` replaced by `_`, for detecting name collisions.
     pub(super) collision_keys: BTreeMap<String, TopicId>,
     pub(super) partitions: usize,
-    /// How many replicas each broker is to have; brokers without any are left out.
+    /// The number of target replicas on each broker. Brokers without replicas are omitted.
     pub(super) held: BTreeMap<BrokerId, usize>,
     pub(super) broker_configs: BTreeMap<BrokerId, Values>,
     default_broker_configs: Values,
     pub(super) next_producer_id: ProducerId,
     pub(super) next_incarnation: Incarnation,
     version: RaftIndex,
-    /// The original replicas of partitions that have others now.
+    /// The initial replicas of each partition whose replica set has changed since it was created.
     pub(super) founders: BTreeMap<PartitionId, Vec<ReplicaId>>,
     pub(super) moving: BTreeMap<PartitionId, PendingMove>,
-    /// The data directories of brokers that were given up: no broker can join with one of them again.
+    /// The data directories of brokers that were declared lost. No broker can join with one of these directories.
     pub(super) given_up: BTreeSet<DirectoryId>,
-    /// Partitions whose majority was given up, with the replicas that are left, until they are refounded.
+    /// The partitions that await recovery after their majority was declared lost, each with its surviving replicas.
     pub(super) without_majority: BTreeMap<PartitionId, Vec<ReplicaId>>,
     pub(super) level: Level,
     pub(super) access: Access,
@@ -70,74 +72,75 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// The cluster's id; none before it is founded.
+    /// Returns the cluster ID, or `None` before the cluster is bootstrapped.
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
 
-    /// The last entry that changed something: a decision holds only if it was made on this version.
+    /// Returns the index of the last entry that changed the state. A decision is valid only if it was made on this version.
     #[must_use]
     pub const fn version(&self) -> RaftIndex {
         self.version
     }
 
-    /// The first incarnation that was never handed out.
+    /// Returns the next unallocated incarnation.
     #[must_use]
     pub const fn next_incarnation(&self) -> Incarnation {
         self.next_incarnation
     }
 
-    /// A broker.
+    /// Returns the registered broker with the given ID.
     #[must_use]
     pub fn broker(&self, broker: BrokerId) -> Option<&Broker> {
         self.brokers.get(&broker)
     }
 
-    /// The brokers, by id.
+    /// Iterates over the registered brokers, ordered by ID.
     pub fn brokers(&self) -> impl Iterator<Item = (BrokerId, &Broker)> {
         self.brokers.iter().map(|(id, broker)| (*id, broker))
     }
 
-    /// The topic of that name.
+    /// Returns the topic with the given name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Topic> {
         self.names.get(name).map(|id| &self.topics[id])
     }
 
-    /// The topic of that id.
+    /// Returns the topic with the given ID.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Topic> {
         self.topics.get(&id)
     }
 
-    /// All topics, by name.
+    /// Iterates over all topics, ordered by name.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.names.values().map(|id| &self.topics[id])
     }
 
-    /// The topics from `name` on, by name: to go on where an answer was cut.
+    /// Iterates over the topics in name order, starting at `name`. Used to resume a paginated response.
     pub fn topics_from(&self, name: &str) -> impl Iterator<Item = &Topic> {
         self.names
             .range::<str, _>((std::ops::Bound::Included(name), std::ops::Bound::Unbounded))
             .map(|(_, id)| &self.topics[id])
     }
 
-    /// Number of partitions of all topics.
+    /// Returns the total number of partitions across all topics.
     #[must_use]
     pub const fn partition_count(&self) -> usize {
         self.partitions
     }
 
-    /// The replicas of one partition.
+    /// Returns the target replicas of a partition.
     #[must_use]
     pub fn replicas(&self, partition: PartitionId) -> Option<&[ReplicaId]> {
         let at = usize::try_from(partition.partition.0).ok()?;
         self.topics.get(&partition.topic)?.partitions.get(at).map(Vec::as_slice)
     }
 
-    /// The replicas that may found a partition's group: those that it was created with. Others that find nothing on
-    /// their disk wait until a leader fills them. An only replica founds the group anew: no other could fill it.
+    /// Returns the replicas that may bootstrap a partition's Raft group, which are the replicas that the partition was created with.
+    ///
+    /// Any other replica with an empty disk waits to be replicated to by a leader. The exception is a partition's only replica, which bootstraps the group again because it has no peer to catch up from.
     #[must_use]
     pub fn initial_replicas(&self, partition: PartitionId) -> Option<&[ReplicaId]> {
         let present = self.replicas(partition)?;
@@ -145,7 +148,7 @@ impl Controller {
         Some(first.map_or(present, Vec::as_slice))
     }
 
-    /// All replicas that one broker is to have, by partition, without those that are to be removed.
+    /// Iterates over the target replicas on `broker`. Replicas that are being removed are excluded.
     pub fn replicas_on(&self, broker: BrokerId) -> impl Iterator<Item = (PartitionId, ReplicaId)> {
         self.topics.values().flat_map(move |topic| {
             (0..).zip(&topic.partitions).flat_map(move |(at, replicas)| {
@@ -155,26 +158,26 @@ impl Controller {
         })
     }
 
-    /// The configs set for one broker at run time, by the broker's names.
+    /// Returns the dynamic configs of one broker, keyed by broker config name.
     #[must_use]
     pub fn broker_configs(&self, broker: BrokerId) -> &Values {
         static NONE: Values = Values::new();
         self.broker_configs.get(&broker).unwrap_or(&NONE)
     }
 
-    /// The configs set for all brokers at run time.
+    /// Returns the dynamic cluster-wide default broker configs.
     #[must_use]
     pub const fn default_broker_configs(&self) -> &Values {
         &self.default_broker_configs
     }
 
-    /// Who may sign in, do what, and how much.
+    /// Returns the security state: users, ACLs, quotas and listeners.
     #[must_use]
     pub const fn access(&self) -> &Access {
         &self.access
     }
 
-    /// Folds in one record of the entry `at`. Returns whether it fitted the state.
+    /// Applies one record of the entry at index `at`. Returns `false` if the record was skipped as invalid in the current state.
     pub(super) fn fold(&mut self, record: Record, at: RaftIndex) -> bool {
         match record {
             Record::ClusterFounded { cluster_id } => {
@@ -227,7 +230,7 @@ impl Controller {
             Record::BrokerRemoved { broker } => self.remove_broker(broker),
             Record::BrokerLost { broker } => self.lose_broker(broker),
             Record::LevelRaised { level } => self.raise_level(level),
-            // The snapshot of a lower level would not hold it.
+            // Skip the change, because the snapshot format of a lower cluster version cannot store it.
             Record::Access(_) if self.level < Level::SECURITY => false,
             Record::Access(change) => {
                 self.access.apply(change);
@@ -258,6 +261,7 @@ impl Controller {
         if topic.partitions.is_empty() || !self.take_incarnations(&topic.partitions) {
             return false;
         }
+
         self.partitions += topic.partitions.len();
         self.count_held(topic.partitions.iter().flatten(), true);
         self.names.insert(topic.name.clone(), topic.id);
@@ -296,6 +300,7 @@ impl Controller {
         if new.broker != old.broker || new.incarnation < self.next_incarnation || new.incarnation.0 == u64::MAX {
             return false;
         }
+
         let mut replicas = present.clone();
         replicas[place] = new;
         let is_alone = replicas.len() == 1;
@@ -303,7 +308,7 @@ impl Controller {
         self.set_replicas(partition, replicas);
         self.next_incarnation = new.incarnation.next();
         if is_alone {
-            // The partition begins anew, empty.
+            // There is no other replica to catch up from, so the partition restarts empty.
             self.without_majority.remove(&partition);
         } else {
             self.note_replaced(partition, old, new, at);
@@ -321,8 +326,7 @@ impl Controller {
         }
     }
 
-    /// Marks the incarnations of new replicas as handed out. Refuses all if one was handed out before, if a broker
-    /// appears twice in a partition, or if a partition has no replica.
+    /// Marks the incarnations of new replicas as allocated. Returns `false` and changes nothing if an incarnation was already allocated, a partition lists a broker twice, or a partition has no replicas.
     fn take_incarnations(&mut self, partitions: &[Vec<ReplicaId>]) -> bool {
         let mut next = self.next_incarnation;
         for replicas in partitions {
@@ -363,29 +367,32 @@ impl Controller {
         if version >= 2 {
             state.version = RaftIndex(from.u64("version")?);
         }
-        if from.u8("whether founded")? != 0 {
+        if from.u8("bootstrap flag")? != 0 {
             state.cluster_id = Some(from.text("cluster id")?.to_owned());
         }
+
         for _ in 0..from.count(20, "brokers")? {
             let broker = BrokerId(from.i32("broker id")?);
             let directory = DirectoryId(from.array("directory id")?);
             let (mut endpoints, mut controller) = (None, None);
             if version >= 2 {
-                if from.u8("whether described")? != 0 {
+                if from.u8("endpoints presence flag")? != 0 {
                     endpoints = Some(record::read_endpoints(from)?);
                 }
-                if from.u8("whether with a replica")? != 0 {
+                if from.u8("controller replica presence flag")? != 0 {
                     controller = Some(record::read_replica(from)?);
                 }
             }
             state.brokers.insert(broker, Broker { directory, endpoints, controller });
         }
+
         state.default_broker_configs = record::read_values(from)?;
         for _ in 0..from.count(8, "brokers with configs")? {
             let broker = BrokerId(from.i32("broker id")?);
             state.broker_configs.insert(broker, record::read_values(from)?);
         }
-        // `fold` would refuse these topics: a replaced replica has a later incarnation than the replicas behind it.
+
+        // Insert the topics directly. `add_topic` requires ascending incarnations and would reject a topic with a replaced replica.
         for _ in 0..from.count(record::TOPIC_BYTES_MIN, "topics")? {
             let topic = record::read_topic(from)?;
             state.partitions += topic.partitions.len();
@@ -393,20 +400,22 @@ impl Controller {
             let folded = state.collision_keys.insert(collision_key(&topic.name), topic.id);
             let named = state.names.insert(topic.name.clone(), topic.id);
             if folded.is_some() || named.is_some() || state.topics.insert(topic.id, topic).is_some() {
-                return Err(StateError::Invalid("topic: twice"));
+                return Err(StateError::Invalid("topic: duplicate name or ID"));
             }
         }
-        let changed = if version >= 2 { from.count(20, "partitions with other replicas")? } else { 0 };
+
+        let changed = if version >= 2 { from.count(20, "partitions with changed replicas")? } else { 0 };
         for _ in 0..changed {
             let topic = TopicId(from.array("topic id")?);
             let partition = PartitionId { topic, partition: PartitionIndex(from.i32("partition")?) };
             state.founders.insert(partition, record::read_replicas(from)?);
         }
-        let moving = if version >= 2 { from.count(28, "partitions with replicas on their way")? } else { 0 };
+        let moving = if version >= 2 { from.count(28, "pending reassignments")? } else { 0 };
         for _ in 0..moving {
             let partition = record::read_partition(from)?;
             state.moving.insert(partition, PendingMove::read(from, version)?);
         }
+
         state.next_producer_id = ProducerId(from.i64("next producer id")?);
         state.next_incarnation = Incarnation(from.u64("next incarnation")?);
         state.read_additions(from, version)?;
@@ -415,19 +424,21 @@ impl Controller {
         Ok(state)
     }
 
-    /// Reads what versions from 4 on have at their end.
+    /// Reads the trailing fields that snapshot versions 4 and later append.
     fn read_additions(&mut self, from: &mut Reader<'_>, version: u8) -> Result<(), StateError> {
-        let given_up = if version >= 4 { from.count(16, "directories given up")? } else { 0 };
+        let given_up = if version >= 4 { from.count(16, "lost directories")? } else { 0 };
         for _ in 0..given_up {
             self.given_up.insert(DirectoryId(from.array("directory id")?));
         }
-        let doomed = if version >= 4 { from.count(24, "partitions without majority")? } else { 0 };
+
+        let doomed = if version >= 4 { from.count(24, "partitions without a quorum")? } else { 0 };
         for _ in 0..doomed {
             let partition = record::read_partition(from)?;
-            let left = from.count(record::REPLICA_BYTES, "replicas that are left")?;
+            let left = from.count(record::REPLICA_BYTES, "surviving replicas")?;
             let left: Result<Vec<_>, _> = (0..left).map(|_| record::read_replica(from)).collect();
             self.without_majority.insert(partition, left?);
         }
+
         if version >= LEVEL_SNAPSHOT_VERSION {
             self.level = Level::read(from)?;
         }
@@ -446,7 +457,7 @@ impl Machine for Controller {
             Payload::Blank => {}
             Payload::Records { .. } => return Err(MachineError::Records),
             Payload::Command(bytes) => {
-                // All records are read before the first takes effect: an entry counts as a whole or not at all.
+                // Decode all records before applying any, so that a decoding error leaves the state unchanged.
                 for record in record::decode_entry(bytes).map_err(MachineError::Command)? {
                     self.note(&record, entry.id.index);
                     self.fold(record, entry.id.index);
@@ -469,6 +480,7 @@ impl Machine for Controller {
         if let Some(id) = &self.cluster_id {
             out.text(id);
         }
+
         out.count(self.brokers.len());
         for (id, broker) in &self.brokers {
             out.i32(id.0);
@@ -482,6 +494,7 @@ impl Machine for Controller {
                 record::write_replica(&mut out, replica);
             }
         }
+
         record::write_values(&mut out, &self.default_broker_configs);
         out.count(self.broker_configs.len());
         for (broker, values) in &self.broker_configs {
@@ -492,6 +505,7 @@ impl Machine for Controller {
         for topic in self.topics.values() {
             record::write_topic(&mut out, topic);
         }
+
         out.count(self.founders.len());
         for (partition, replicas) in &self.founders {
             out.raw(&partition.topic.0);
@@ -505,6 +519,7 @@ impl Machine for Controller {
         }
         out.i64(self.next_producer_id.0);
         out.u64(self.next_incarnation.0);
+
         out.count(self.given_up.len());
         for directory in &self.given_up {
             out.raw(&directory.0);

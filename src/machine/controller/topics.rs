@@ -1,4 +1,4 @@
-//! Decisions about topics: creating and deleting them, adding partitions.
+//! Decides requests to create topics, delete topics and add partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,70 +10,69 @@ use super::state::{Controller, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX};
 use crate::ids::{BrokerId, Incarnation, PartitionIndex, ReplicaId, TopicId};
 use crate::machine::topic_config::{self, Values};
 
-/// A topic that a client asks for, with random values that the caller drew.
+/// A topic that a client wants to create, together with random values that the caller generated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Number of partitions. -1 stands for the default, and is required with `assignments`.
+    /// The number of partitions, or -1 for the default. Must be -1 if `assignments` is set.
     pub partitions: i32,
-    /// Number of replicas, with the same meaning of -1.
+    /// The replication factor, or -1 for the default. Must be -1 if `assignments` is set.
     pub replication_factor: i16,
-    /// The brokers of each partition, if the client chooses them.
+    /// The manual replica assignment of each partition. Empty for automatic placement.
     pub assignments: Vec<(i32, Vec<BrokerId>)>,
-    /// Configs to set.
+    /// The topic's config overrides.
     pub configs: Vec<(String, Option<String>)>,
-    /// The id to give it: random, never zero.
+    /// The random, non-zero ID to give the topic.
     pub id: TopicId,
-    /// Where placement begins: random.
+    /// The random starting point for replica placement.
     pub start: u32,
 }
 
-/// What a topic gets if the request does not say.
+/// The defaults for a new topic whose request does not specify these values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicDefaults {
-    /// Number of partitions.
+    /// The default number of partitions.
     pub partitions: i32,
-    /// Number of replicas.
+    /// The default replication factor.
     pub replication_factor: i16,
 }
 
-/// A topic that can be created: the caller proposes `record`, unless the client only validates.
+/// A topic creation that passed validation. The caller proposes `record` unless the request is validate-only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// What to propose.
+    /// The record that creates the topic.
     pub record: Record,
-    /// Its number of partitions.
+    /// The topic's number of partitions.
     pub partitions: i32,
-    /// Its number of replicas.
+    /// The topic's replication factor.
     pub replication_factor: i16,
 }
 
-/// A client's request for more partitions.
+/// A client's request to add partitions to a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MorePartitions {
-    /// The topic.
+    /// The topic name.
     pub name: String,
-    /// How many it is to have in all.
+    /// The new total number of partitions.
     pub count: i32,
-    /// The brokers of each new partition, if the client chooses them. An empty list is a choice, too.
+    /// The manual replica assignment of each new partition, or `None` for automatic placement. An empty list still counts as a manual assignment.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
-    /// Where placement begins: random.
+    /// The random starting point for replica placement.
     pub start: u32,
 }
 
-/// What earlier topics of the same request have taken.
+/// The incarnations, partitions and names that earlier topics in the same request have reserved.
 #[derive(Default)]
 struct Taken {
     incarnations: u64,
     partitions: usize,
-    /// Names by their folded form.
+    /// The reserved topic names, keyed by collision key.
     names: BTreeMap<String, String>,
 }
 
 impl Controller {
-    /// Decides about each topic of a `CreateTopics` request by itself, and answers in the same order. Each topic sees
-    /// those before it. If a name appears twice, both are refused.
+    /// Decides each topic of a `CreateTopics` request separately and returns the results in request order. Each decision takes the earlier topics of the request into account. If a name appears twice, both occurrences are rejected.
     #[must_use]
     pub fn decide_create_topics(
         &self,
@@ -89,6 +88,7 @@ impl Controller {
             let refusal = Refusal::new(Kind::Limit, "Excessively large number of partitions per request.");
             return vec![Err(refusal); request.len()];
         }
+
         let twice = repeated(request.iter().map(|topic| topic.name.as_str()));
         let mut taken = Taken::default();
         let decide = |topic: &NewTopic| {
@@ -107,7 +107,7 @@ impl Controller {
         is_alive: &dyn Fn(BrokerId) -> bool,
         taken: &mut Taken,
     ) -> Result<CreatedTopic, Refusal> {
-        assert_ne!(new.id, TopicId::ZERO, "a topic's id is drawn by the caller");
+        assert_ne!(new.id, TopicId::ZERO, "the caller must generate the topic ID");
         check_name(&new.name)?;
         self.check_name_is_free(&new.name, taken)?;
         let configs = check_new_configs(&new.configs)?;
@@ -116,8 +116,9 @@ impl Controller {
         if self.partitions + taken.partitions + brokers.len() > PARTITIONS_MAX {
             return Err(too_many_partitions());
         }
+
         let count = i32::try_from(brokers.len()).expect("limited above");
-        let replication_factor = i16::try_from(brokers[0].len()).expect("limited by the wire's own type");
+        let replication_factor = i16::try_from(brokers[0].len()).expect("the request field is an i16");
         let partitions = self.assign_incarnations(brokers, taken);
         taken.partitions += partitions.len();
         taken.names.insert(collision_key(&new.name), new.name.clone());
@@ -141,7 +142,7 @@ impl Controller {
         }
     }
 
-    /// Chooses the brokers of a topic if the client does not.
+    /// Places the replicas of a new topic that has no manual assignment.
     fn place(
         &self,
         new: &NewTopic,
@@ -156,6 +157,7 @@ impl Controller {
             let message = "Number of partitions was set to an invalid non-positive value.";
             return Err(Refusal::new(Kind::InvalidPartitions, message));
         }
+
         let or = |value: i32, default: i32| usize::try_from(if value == -1 { default } else { value }).unwrap_or(0);
         let partitions = or(new.partitions, defaults.partitions);
         let replicas = or(new.replication_factor.into(), defaults.replication_factor.into());
@@ -170,7 +172,7 @@ impl Controller {
         is_alive: &dyn Fn(BrokerId) -> bool,
     ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
         let (alive, away): (Vec<_>, Vec<_>) = self.placeable_brokers().partition(|broker| is_alive(*broker));
-        // A broker that is away is filled later. As for every write, most replicas must be on brokers that are alive.
+        // Replicas on offline brokers catch up later, but a majority must be on live brokers for the partition to accept writes.
         let is_enough = replicas <= alive.len() + away.len() && replicas < 2 * alive.len().min(replicas);
         if replicas == 0 || !is_enough {
             let message = format!(
@@ -180,6 +182,7 @@ impl Controller {
             );
             return Err(Refusal::new(Kind::InvalidReplicationFactor, message));
         }
+
         let mut placed = spread(&alive, partitions, replicas.min(alive.len()), start);
         for brokers in &mut placed {
             let missing = replicas - brokers.len();
@@ -188,7 +191,7 @@ impl Controller {
         Ok(placed)
     }
 
-    /// Checks the brokers that a client chose for a new topic.
+    /// Validates the manual replica assignment of a new topic.
     fn check_manual(&self, new: &NewTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
         let not_default = |what: &str| {
             let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
@@ -200,6 +203,7 @@ impl Controller {
         if new.partitions != -1 {
             return not_default("numPartitions");
         }
+
         let mut chosen = BTreeMap::new();
         let mut replicas = None;
         for (partition, brokers) in &new.assignments {
@@ -211,6 +215,7 @@ impl Controller {
             self.check_none_draining(brokers)?;
             replicas = Some(brokers.len());
         }
+
         if !chosen.keys().copied().eq((0..).take(chosen.len())) {
             let message = "partitions should be a consecutive 0-based integer sequence";
             return Err(Refusal::new(Kind::InvalidReplicaAssignment, message));
@@ -218,12 +223,13 @@ impl Controller {
         Ok(chosen.into_values().collect())
     }
 
-    /// Checks the brokers that a client chose for one partition. `replicas` is how many earlier partitions have.
+    /// Validates the manual replica assignment of one partition. `replicas` is the replication factor of the preceding partitions, if any.
     pub(super) fn check_assignment(&self, brokers: &[BrokerId], replicas: Option<usize>) -> Result<(), Refusal> {
         let refuse = |message: String| Err(Refusal::new(Kind::InvalidReplicaAssignment, message));
         if brokers.is_empty() {
             return refuse("The manual partition assignment includes an empty replica list.".to_owned());
         }
+
         let mut sorted = brokers.to_vec();
         sorted.sort_unstable();
         let mut before = None;
@@ -237,6 +243,7 @@ impl Controller {
             }
             before = Some(broker);
         }
+
         match replicas {
             Some(replicas) if replicas != brokers.len() => refuse(format!(
                 "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with \
@@ -247,7 +254,7 @@ impl Controller {
         }
     }
 
-    /// Checks that all these brokers may get new replicas.
+    /// Checks that none of `brokers` is draining, because a draining broker may not receive new replicas.
     pub(super) fn check_none_draining(&self, brokers: &[BrokerId]) -> Result<(), Refusal> {
         match brokers.iter().find(|broker| self.is_draining(**broker)) {
             None => Ok(()),
@@ -260,7 +267,7 @@ impl Controller {
         }
     }
 
-    /// Gives each new replica an incarnation that was never handed out.
+    /// Assigns a previously unused incarnation to each new replica.
     fn assign_incarnations(&self, partitions: Vec<Vec<BrokerId>>, taken: &mut Taken) -> Vec<Vec<ReplicaId>> {
         let mut next = || {
             let incarnation = Incarnation(self.next_incarnation.plus(taken.incarnations).0);
@@ -273,35 +280,34 @@ impl Controller {
         partitions.into_iter().map(&mut replicas).collect()
     }
 
-    /// Deletes the topic of that name.
+    /// Returns the record that deletes the topic with the given name.
     ///
     /// # Errors
-    /// [`Kind::UnknownTopic`].
+    /// Returns [`Kind::UnknownTopic`] if the topic does not exist.
     pub fn decide_delete_topic(&self, name: &str) -> Result<Record, Refusal> {
         self.decide_delete_topic_id(self.topic(name).ok_or_else(Refusal::unknown_topic)?.id)
     }
 
-    /// Deletes the topic of that id.
+    /// Returns the record that deletes the topic with the given ID.
     ///
     /// # Errors
-    /// [`Kind::UnknownTopicId`]; [`Kind::InvalidRequest`] for the topic of the transaction coordinators.
+    /// Returns [`Kind::UnknownTopicId`] if the topic does not exist, or [`Kind::InvalidRequest`] for the transaction state topic.
     pub fn decide_delete_topic_id(&self, id: TopicId) -> Result<Record, Refusal> {
         let unknown = || Refusal::new(Kind::UnknownTopicId, "This server does not host this topic ID.");
         self.check_keeps_transactions(&self.topics.get(&id).ok_or_else(unknown)?.name)?;
         Ok(Record::TopicDeleted { topic: id })
     }
 
-    /// Refuses a change after which transactional ids would have coordinators that do not know them.
+    /// Rejects deleting or expanding the transaction state topic, which would map transactional IDs to coordinators that do not have their state.
     fn check_keeps_transactions(&self, name: &str) -> Result<(), Refusal> {
         if name == TRANSACTIONS_TOPIC && self.has_coordinators(name) {
-            let why = format!("{name} cannot be deleted or given more partitions: transactions would be torn.");
+            let why = format!("{name} cannot be deleted or given more partitions, because that would break transaction atomicity.");
             return Err(Refusal::new(Kind::InvalidRequest, why));
         }
         Ok(())
     }
 
-    /// Decides about each topic of a `CreatePartitions` request by itself, as [`Controller::decide_create_topics`]
-    /// does.
+    /// Decides each topic of a `CreatePartitions` request separately, in the same way as [`Controller::decide_create_topics`].
     #[must_use]
     pub fn decide_create_partitions(
         &self,
@@ -327,6 +333,7 @@ impl Controller {
     ) -> Result<Record, Refusal> {
         let topic = self.topic(&more.name).ok_or_else(Refusal::unknown_topic)?;
         self.check_keeps_transactions(&topic.name)?;
+
         let present = i32::try_from(topic.partitions.len()).expect("limited at creation");
         let refuse = |message| Err(Refusal::new(Kind::InvalidPartitions, message));
         if more.count == present {
@@ -338,7 +345,8 @@ impl Controller {
                 "The topic {name} currently has {present} partition(s); {count} would not be an increase."
             ));
         }
-        let added = usize::try_from(more.count - present).expect("an increase");
+
+        let added = usize::try_from(more.count - present).expect("the partition count increases");
         let replicas = topic.partitions[0].len();
         let brokers = match &more.assignments {
             Some(chosen) if chosen.len() != added => {
@@ -362,19 +370,21 @@ impl Controller {
         if self.partitions + taken.partitions + added > PARTITIONS_MAX {
             return Err(too_many_partitions());
         }
+
         taken.partitions += added;
         let partitions = self.assign_incarnations(brokers, taken);
         Ok(Record::PartitionsAdded { topic: topic.id, first: PartitionIndex(present), partitions })
     }
 }
 
-/// Checks the configs of a new topic. If a name is given twice, the last value holds, as in Kafka.
+/// Validates the configs of a new topic. As in Kafka, the last value wins if a config is listed twice.
 fn check_new_configs(configs: &[(String, Option<String>)]) -> Result<Values, Refusal> {
     let without: Vec<_> = configs.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.as_str()).collect();
     if !without.is_empty() {
         let message = format!("Null value not supported for topic configs: {}", without.join(","));
         return Err(Refusal::new(Kind::InvalidConfig, message));
     }
+
     let values = configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
     topic_config::check_topic(&values)?;
     for (name, value) in &values {

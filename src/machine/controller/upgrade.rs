@@ -1,4 +1,4 @@
-//! Decides whether the cluster's level may be raised, and whether a broker knows it.
+//! Decides whether the cluster version may be raised, and whether a joining broker supports the current one.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use super::state::Controller;
 use crate::ids::BrokerId;
 
 impl Controller {
-    /// What the brokers may write and send each other.
+    /// Returns the cluster version, which determines the formats that brokers may persist and send to each other.
     #[must_use]
     pub const fn level(&self) -> Level {
         self.level
     }
 
-    /// Raises the level. `ready` names the brokers whose directories older versions cannot open any more.
+    /// Returns the record that raises the cluster version to `to`. `ready` lists the brokers that have prepared for the upgrade by locking older releases out of their data directories.
     ///
     /// # Errors
-    /// [`Kind::Limit`] if a broker of the cluster is not among them, or has another directory.
+    /// Returns [`Kind::Limit`] if a registered broker is missing from `ready` or has a different data directory.
     pub fn decide_level(&self, to: Level, ready: &BTreeMap<BrokerId, DirectoryId>) -> Result<Vec<Record>, Refusal> {
         if to <= self.level {
             return Ok(Vec::new());
@@ -27,32 +27,32 @@ impl Controller {
         self.check_level(to)?;
         match self.brokers().find(|(id, broker)| ready.get(id) != Some(&broker.directory)) {
             None => Ok(vec![Record::LevelRaised { level: to }]),
-            Some((id, _)) => Err(Refusal::new(Kind::Limit, format!("Broker {id} came meanwhile: try again."))),
+            Some((id, _)) => Err(Refusal::new(Kind::Limit, format!("Broker {id} joined during the upgrade. Try again."))),
         }
     }
 
-    /// Checks that no topic of a user has a name that the level needs.
+    /// Checks that no user topic has a name that cluster version `to` reserves for an internal topic.
     ///
     /// # Errors
-    /// [`Kind::TopicExists`] if one has.
+    /// Returns [`Kind::TopicExists`] if such a topic exists.
     pub fn check_level(&self, to: Level) -> Result<(), Refusal> {
         if self.level < Level::TRANSACTIONS && to >= Level::TRANSACTIONS && self.topic(TRANSACTIONS_TOPIC).is_some() {
-            let why = format!("Level {to} needs the name of the topic {TRANSACTIONS_TOPIC}: delete that topic first.");
+            let why = format!("Cluster version {to} reserves the topic name {TRANSACTIONS_TOPIC}. Delete that topic first.");
             return Err(Refusal::new(Kind::TopicExists, why));
         }
         Ok(())
     }
 
-    /// Checks that a broker that knows levels up to `newest` can join.
+    /// Checks that a broker that supports cluster versions up to `newest` can join.
     ///
     /// # Errors
-    /// [`Kind::Limit`] if it is too old.
+    /// Returns [`Kind::Limit`] if the broker does not support the current cluster version.
     pub fn check_newcomer(&self, newest: Level) -> Result<(), Refusal> {
         if newest >= self.level {
             return Ok(());
         }
         let why = format!(
-            "the cluster has level {}, and this version of Ottla knows levels up to {newest}: start the broker with the version that the others have",
+            "the cluster version is {}, but this Ottla release only supports cluster versions up to {newest}: run the same release as the other brokers",
             self.level
         );
         Err(Refusal::new(Kind::Limit, why))
@@ -80,7 +80,7 @@ mod tests {
         controller.apply(Committed { id, payload: Payload::Command(&entry) }).is_ok()
     }
 
-    /// The first released version writes these bytes, and stops its replica on any others.
+    /// At cluster version 1 the snapshot must match the first release byte for byte, because that release stops its controller replica on any other format.
     #[test]
     fn a_cluster_without_a_level_writes_what_the_first_version_reads() {
         let mut controller = Controller::default();
@@ -103,7 +103,7 @@ mod tests {
         assert!(apply(&mut controller, 2, &records));
         assert_eq!((controller.level(), controller.snapshot()[0]), (Level(2), 5));
         assert_eq!(Controller::restore(&controller.snapshot()).unwrap(), controller);
-        assert_eq!(controller.decide_level(Level(2), &ready).unwrap(), [], "it is there");
+        assert_eq!(controller.decide_level(Level(2), &ready).unwrap(), [], "the cluster is already at version 2");
     }
 
     #[test]
@@ -114,12 +114,12 @@ mod tests {
         let mut ready = BTreeMap::from([(BrokerId(1), DIRECTORY)]);
         assert!(controller.decide_level(Level(2), &ready).is_err(), "broker 2 is not ready");
         ready.insert(BrokerId(2), DirectoryId([9; 16]));
-        assert!(controller.decide_level(Level(2), &ready).is_err(), "it has another directory");
+        assert!(controller.decide_level(Level(2), &ready).is_err(), "broker 2 has a different directory");
         ready.insert(BrokerId(2), DIRECTORY);
         assert!(controller.check_newcomer(Level(1)).is_ok());
         let records = controller.decide_level(Level(2), &ready).unwrap();
         assert!(apply(&mut controller, 2, &records));
-        assert!(controller.check_newcomer(Level(1)).unwrap_err().message.contains("level 2"));
+        assert!(controller.check_newcomer(Level(1)).unwrap_err().message.contains("cluster version is 2"));
         assert!(controller.check_newcomer(Level(2)).is_ok());
     }
 
