@@ -1,4 +1,4 @@
-//! What a group coordinator answers.
+//! The responses of the group coordinator.
 
 use bytes::Bytes;
 
@@ -12,33 +12,33 @@ use crate::protocol::messages::{
 };
 use crate::protocol::value::Text;
 
-/// The effects of a turn's decisions.
+/// The records and responses that one round of group coordinator decisions produces.
 pub type Effects = crate::machine::shard::Effects<Answer>;
 
-/// The answer to a request.
+/// The group coordinator's response to a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// To JoinGroup.
+    /// The JoinGroup response.
     Join(JoinGroupResponse),
-    /// To SyncGroup.
+    /// The SyncGroup response.
     Sync(SyncGroupResponse),
-    /// To ConsumerGroupHeartbeat.
+    /// The ConsumerGroupHeartbeat response.
     Heartbeat(ConsumerGroupHeartbeatResponse),
-    /// To ConsumerGroupDescribe, for one group.
+    /// The ConsumerGroupDescribe result for one group.
     DescribedConsumers(consumer_group_describe::DescribedGroup),
-    /// To LeaveGroup: a code for each member, in the request's order; `None` if there is no such group.
+    /// The LeaveGroup result: an error code for each member in request order, or `None` if the group does not exist.
     Left(Option<Vec<ErrorCode>>),
-    /// To DescribeGroups, for one group; `None` if there is no such classic group.
+    /// The DescribeGroups result for one group, or `None` if there is no such classic group.
     Described(Option<DescribedGroup>),
-    /// To OffsetFetch, for one group: each partition with its offset, if any; or why the member may not read it.
+    /// The OffsetFetch result for one group: each partition with its committed offset, if any, or the error that rejects the member.
     Fetched(Result<Vec<(Text, PartitionIndex, Option<Committed>)>, ErrorCode>),
-    /// To OffsetDelete: a code for each topic; or why nothing can be deleted.
+    /// The OffsetDelete result: an error code for each topic, or a group-level error.
     Deleted(Result<Vec<ErrorCode>, ErrorCode>),
-    /// To a deletion of old offsets: where the next call goes on, if any are left to look at.
+    /// The result of an offset expiration pass: the position at which to resume, if offsets remain to be scanned.
     Expired(ExpiryCursor),
-    /// To ListGroups.
+    /// The ListGroups result.
     Listed(Vec<ListedGroup>),
-    /// To a request that only gets an error code.
+    /// The result of a request whose response consists only of an error code.
     Code(ErrorCode),
 }
 
@@ -66,5 +66,5 @@ impl From<ErrorCode> for Answer {
     }
 }
 
-/// The last key that a deletion of old offsets has looked at: the next call goes on behind it.
+/// The last key that an offset expiration pass scanned. The next pass resumes after this key.
 pub type ExpiryCursor = Option<Bytes>;

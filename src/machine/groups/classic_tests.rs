@@ -1,4 +1,4 @@
-//! Tests of the classic protocol, as members see it.
+//! Tests the classic protocol from the members' point of view.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ const SESSION_MS: u64 = 10_000;
 const REBALANCE_MS: u64 = 60_000;
 const DELAY_MS: u64 = 3_000;
 
-/// A coordinator with its clock, its committed records and its answers.
+/// A test coordinator with a manual clock, its committed records and its undelivered responses.
 struct Kit {
     shard: GroupShard,
     committed: LastValues,
@@ -29,7 +29,7 @@ struct Kit {
     answers: Vec<(Ticket, Answer)>,
 }
 
-/// How a member joins; most do it in the same way.
+/// The parameters with which a test member joins.
 #[derive(Clone)]
 struct As {
     id: Text,
@@ -72,7 +72,7 @@ impl Kit {
         Ticket(self.next_ticket)
     }
 
-    /// Commits what was decided, and sends the answers.
+    /// Commits the records in `out` and delivers its responses.
     fn done(&mut self, mut out: Effects) {
         self.shard.end_turn(&mut out);
         for record in out.records {
@@ -91,7 +91,7 @@ impl Kit {
         self.done(Effects::default());
     }
 
-    /// Another broker takes over.
+    /// Simulates a coordinator failover by reloading the shard from the committed records.
     fn take_over(&mut self) {
         self.shard = load(&self.committed, self.now);
         self.answers.clear();
@@ -133,7 +133,7 @@ impl Kit {
     fn joined(&mut self, ticket: Ticket) -> JoinGroupResponse {
         match self.answer(ticket) {
             Some(Answer::Join(response)) => response,
-            other => panic!("a join is answered with {other:?}"),
+            other => panic!("expected a JoinGroup response, got {other:?}"),
         }
     }
 
@@ -158,7 +158,7 @@ impl Kit {
     fn synced(&mut self, ticket: Ticket) -> SyncGroupResponse {
         match self.answer(ticket) {
             Some(Answer::Sync(response)) => response,
-            other => panic!("a sync is answered with {other:?}"),
+            other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     }
 
@@ -173,7 +173,7 @@ impl Kit {
     fn code(&mut self, ticket: Ticket) -> ErrorCode {
         match self.answer(ticket) {
             Some(Answer::Code(code)) => code,
-            other => panic!("answered with {other:?}"),
+            other => panic!("expected an error code, got {other:?}"),
         }
     }
 
@@ -185,7 +185,7 @@ impl Kit {
         self.done(out);
         match self.answer(ticket) {
             Some(Answer::Left(Some(codes))) => codes[0],
-            other => panic!("a leave is answered with {other:?}"),
+            other => panic!("expected a LeaveGroup response, got {other:?}"),
         }
     }
 
@@ -208,12 +208,12 @@ impl Kit {
     }
 
     fn state(&self) -> State {
-        let name = self.shard.describe(&group()).expect("the group is there").group_state;
+        let name = self.shard.describe(&group()).expect("the group exists").group_state;
         let all = [State::Empty, State::Preparing, State::Completing, State::Stable];
-        all.into_iter().find(|state| name == state.name()).expect("it has a name")
+        all.into_iter().find(|state| name == state.name()).expect("the state name is known")
     }
 
-    /// Makes a stable group of these members; the first one leads.
+    /// Creates a stable group from `members`, with the first member as the leader.
     fn stable(&mut self, members: &[As]) -> Vec<JoinGroupResponse> {
         let tickets: Vec<Ticket> = members.iter().map(|how| self.join(how.clone())).collect();
         self.pass(DELAY_MS);
@@ -223,7 +223,7 @@ impl Kit {
         joined
     }
 
-    /// Has the leader send assignments, and all members ask for theirs.
+    /// Sends SyncGroup for every member, with the leader supplying the assignments.
     fn share_out(&mut self, joined: &[JoinGroupResponse]) {
         let (leader, others): (Vec<_>, Vec<_>) = joined.iter().partition(|it| it.leader == it.member_id);
         assert!(leader.len() == 1 && joined.iter().all(|it| it.error_code == ErrorCode::NONE), "{joined:?}");
@@ -256,7 +256,7 @@ fn members_join_share_out_and_stay() {
     let mut kit = Kit::new();
     let joined = kit.stable(&[new(), new(), new()]);
     assert!(joined.iter().all(|it| it.generation_id == 1 && it.protocol_name.as_deref() == Some("range")));
-    let leader = joined.iter().find(|it| !it.members.is_empty()).expect("one is told of all");
+    let leader = joined.iter().find(|it| !it.members.is_empty()).expect("the leader receives the member list");
     assert_eq!((leader.members.len(), &leader.leader), (3, &leader.member_id));
     for _ in 0..10 {
         kit.pass(SESSION_MS - 1);
@@ -275,7 +275,7 @@ fn the_first_members_wait_for_others_but_not_for_ever() {
         waited += DELAY_MS;
         assert!(waited <= REBALANCE_MS);
     }
-    assert_eq!(waited, REBALANCE_MS, "each newcomer makes them wait on");
+    assert_eq!(waited, REBALANCE_MS, "each new member extends the initial delay");
     assert_eq!(kit.joined(first).generation_id, 1);
 }
 
@@ -300,7 +300,7 @@ fn an_id_that_nobody_comes_back_with_holds_a_rebalance_up_for_its_session_only()
     let ticket = kit.join(As { old_client: false, ..new() });
     kit.joined(ticket);
     let ticket = kit.join(As { protocols: vec![("range", "others")], ..again(&joined[0].member_id) });
-    assert_eq!(kit.answer(ticket), None, "a client has an id and may come");
+    assert_eq!(kit.answer(ticket), None, "the rebalance waits for the pending member ID");
     kit.pass(SESSION_MS);
     assert_eq!(kit.joined(ticket).generation_id, 2);
 }
@@ -312,11 +312,11 @@ fn a_newcomer_makes_everybody_join_again() {
     let third = kit.join(new());
     assert_eq!(kit.state(), State::Preparing);
     assert!(joined.iter().all(|it| kit.heartbeat(&of(it)) == ErrorCode::REBALANCE_IN_PROGRESS));
-    assert_eq!(kit.commit(&of(&joined[0]), 5), ErrorCode::NONE, "before it gives its share away");
+    assert_eq!(kit.commit(&of(&joined[0]), 5), ErrorCode::NONE, "a member may commit before it rejoins");
     let tickets: Vec<Ticket> = joined.iter().map(|it| kit.join(again(&it.member_id))).collect();
     let all: Vec<_> = tickets.into_iter().chain([third]).map(|ticket| kit.joined(ticket)).collect();
     assert!(all.iter().all(|it| it.generation_id == 2));
-    assert_eq!(kit.commit(&of(&all[0]), 6), ErrorCode::REBALANCE_IN_PROGRESS, "no member knows yet whose it is");
+    assert_eq!(kit.commit(&of(&all[0]), 6), ErrorCode::REBALANCE_IN_PROGRESS, "the assignments are not known yet");
     kit.share_out(&all);
     assert_eq!(kit.heartbeat(&of(&joined[0])), ErrorCode::ILLEGAL_GENERATION);
     assert_eq!(kit.commit(&of(&joined[0]), 7), ErrorCode::ILLEGAL_GENERATION, "zombie-commit");
@@ -329,7 +329,7 @@ fn who_is_silent_or_slow_is_left_behind() {
     kit.pass(SESSION_MS / 2);
     kit.heartbeat(&of(&joined[0]));
     kit.pass(SESSION_MS / 2);
-    assert_eq!(kit.heartbeat(&of(&joined[1])), ErrorCode::UNKNOWN_MEMBER_ID, "silent for its session");
+    assert_eq!(kit.heartbeat(&of(&joined[1])), ErrorCode::UNKNOWN_MEMBER_ID, "the session expired");
     let mut stay = joined[0].clone();
     let ticket = kit.join(again(&stay.member_id));
     stay = kit.joined(ticket);
@@ -342,7 +342,7 @@ fn who_is_silent_or_slow_is_left_behind() {
         kit.pass(5_000);
     }
     let other = kit.joined(other);
-    assert_eq!((other.generation_id, other.members.len()), (3, 1), "it never joined again");
+    assert_eq!((other.generation_id, other.members.len()), (3, 1), "the old member never rejoined");
     assert_eq!(kit.heartbeat(&of(&stay)), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
@@ -377,7 +377,7 @@ fn a_leave_is_seen_at_once_and_the_last_one_leaves_an_empty_group() {
     assert_eq!(kit.leave(&stay.member_id, None), ErrorCode::NONE);
     assert_eq!(kit.state(), State::Empty);
     let next = kit.stable(&[new()]);
-    assert_eq!(next[0].generation_id, 4, "the empty one was the third");
+    assert_eq!(next[0].generation_id, 4, "the empty group was generation 3");
 }
 
 #[test]
@@ -436,10 +436,10 @@ fn a_large_group_that_empties_is_written_once_a_turn() {
         kit.done(out);
         let left = kit.shard.describe(&group()).unwrap();
         kit.take_over();
-        assert_eq!(kit.shard.describe(&group()).unwrap(), left, "the next coordinator knows who has left");
+        assert_eq!(kit.shard.describe(&group()).unwrap(), left, "the removals survive a failover");
     }
     assert_eq!(kit.state(), State::Empty);
-    // Two thirds of the members, one third, and none.
+    // The three records hold two thirds, one third and none of the members, which adds up to about one full group.
     assert!(written <= whole.len() + 1_000, "{written} bytes for a group of {}", whole.len());
 }
 
@@ -460,7 +460,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
         let ticket = kit.sync(&back, &[]);
         assert_eq!(kit.synced(ticket).assignment, "a share");
     }
-    assert_eq!(kit.leave(&Text::default(), Some("a")), ErrorCode::NONE, "an operator removes it by its instance id");
+    assert_eq!(kit.leave(&Text::default(), Some("a")), ErrorCode::NONE, "a member can be removed by instance ID");
     assert_eq!(kit.state(), State::Preparing);
 }
 
@@ -496,9 +496,9 @@ fn a_generation_outlives_the_coordinator_that_gave_it() {
     let mut kit = Kit::new();
     let joined = kit.stable(&[new(), new()]);
     kit.take_over();
-    assert!(joined.iter().all(|it| kit.heartbeat(&of(it)) == ErrorCode::NONE), "no member has to join again for that");
+    assert!(joined.iter().all(|it| kit.heartbeat(&of(it)) == ErrorCode::NONE), "a failover causes no rebalance");
     kit.pass(SESSION_MS - 1);
-    assert!(joined.iter().all(|it| kit.heartbeat(&of(it)) == ErrorCode::NONE), "all have their whole time again");
+    assert!(joined.iter().all(|it| kit.heartbeat(&of(it)) == ErrorCode::NONE), "a failover restarts all sessions");
 
     let tickets: Vec<Ticket> =
         joined.iter().map(|it| kit.join(As { protocols: vec![("range", "new")], ..again(&it.member_id) })).collect();
@@ -507,12 +507,12 @@ fn a_generation_outlives_the_coordinator_that_gave_it() {
     assert_eq!(
         kit.state(),
         State::Completing,
-        "dual-owner: the shares of the last generation are not those of this one"
+        "dual-owner: the new generation must not reuse the previous generation's assignments"
     );
     let third = kit.join(new());
     let tickets: Vec<Ticket> = next.iter().map(|it| kit.join(again(&it.member_id))).collect();
     for ticket in tickets.into_iter().chain([third]) {
-        assert_eq!(kit.joined(ticket).generation_id, 3, "a generation is given once");
+        assert_eq!(kit.joined(ticket).generation_id, 3, "a generation is never reused");
     }
 }
 
@@ -538,7 +538,7 @@ fn members_agree_on_a_protocol_that_all_know() {
         let ticket = kit.join(wrong);
         assert_eq!(kit.joined(ticket).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     }
-    assert_eq!(kit.state(), State::Stable, "the refused client has changed nothing");
+    assert_eq!(kit.state(), State::Stable, "a rejected join does not affect the group");
 }
 
 #[test]
@@ -549,12 +549,12 @@ fn who_is_no_member_commits_only_where_nobody_is() {
     assert_eq!(kit.commit(&stranger, 1), ErrorCode::GROUP_ID_NOT_FOUND);
     assert_eq!(kit.commit(&nobody, 1), ErrorCode::NONE);
     assert_eq!(kit.state(), State::Empty);
-    // A consumer that assigns partitions to itself may still send a member id, as Confluent's clients do.
+    // A consumer that uses manual partition assignment may still send a member ID, as Confluent's clients do.
     let itself = MemberIdentity { member_id: Text::from("rdkafka"), ..nobody.clone() };
     let instance = MemberIdentity { instance_id: Some(Text::from("i")), ..itself.clone() };
     assert_eq!((kit.commit(&itself, 2), kit.commit(&instance, 3)), (ErrorCode::NONE, ErrorCode::NONE));
     kit.take_over();
-    assert_eq!(kit.state(), State::Empty, "its offsets keep the group");
+    assert_eq!(kit.state(), State::Empty, "a group with committed offsets survives a failover");
     assert_eq!(kit.commit(&itself, 4), ErrorCode::NONE);
     let joined = kit.stable(&[new()]);
     assert_eq!(kit.commit(&nobody, 2), ErrorCode::UNKNOWN_MEMBER_ID);

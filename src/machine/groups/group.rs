@@ -1,4 +1,4 @@
-//! A group of either protocol.
+//! A common wrapper for classic groups and consumer protocol groups.
 
 use super::{Moment, classic, consumer};
 use crate::ids::Timestamp;
@@ -6,16 +6,16 @@ use crate::protocol::consumer_protocol::CONSUMER;
 use crate::protocol::messages::list_groups::ListedGroup;
 use crate::protocol::value::Text;
 
-/// The group types that clients know.
+/// The group type names that are reported to clients.
 const CLASSIC_TYPE: &str = "classic";
 const CONSUMER_TYPE: &str = "consumer";
 
-/// A group of one of the two protocols.
+/// A group that uses either the classic protocol or the consumer protocol.
 #[derive(Debug)]
 pub(super) enum Group {
-    /// The leader among the members computes the assignments.
+    /// A classic group, whose leader member computes the assignments.
     Classic(classic::Group),
-    /// The coordinator computes the assignments (KIP-848).
+    /// A consumer protocol group, for which the coordinator computes the assignments (KIP-848).
     Consumer(consumer::Group),
 }
 
@@ -34,7 +34,7 @@ impl Group {
         }
     }
 
-    /// Since when it has been in its state.
+    /// Returns the time at which the group entered its current state.
     pub(super) fn since(&self) -> Timestamp {
         match self {
             Self::Classic(group) => group.since(),
@@ -42,7 +42,7 @@ impl Group {
         }
     }
 
-    /// Whether it has never had members, only offsets.
+    /// Returns whether this is a simple group, which stores offsets but has never had members.
     pub(super) fn is_simple(&self) -> bool {
         match self {
             Self::Classic(group) => group.protocol_type().is_none(),

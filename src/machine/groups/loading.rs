@@ -1,4 +1,4 @@
-//! Loads a coordinator's groups from committed records, in steps: there may be millions of groups, and of offsets.
+//! Loads a coordinator's groups from the committed records. Loading is incremental because there may be millions of groups and offsets.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,17 +11,17 @@ use crate::machine::last_values::LastValues;
 use crate::machine::shard::Loading;
 use crate::protocol::value::Text;
 
-/// A step ends when it has read this many bytes.
+/// The number of bytes after which a loading step ends.
 const STEP_BYTES: usize = 1 << 20;
 
-/// Groups that are being loaded. The committed records do not change meanwhile.
+/// The progress of loading a coordinator's groups. The committed records do not change during loading.
 pub struct GroupLoading {
     now: Now,
     groups: BTreeMap<Text, Group>,
     consumers: BTreeMap<Text, consumer::Group>,
     pub(super) pending: PendingOffsets,
     unreadable: Vec<String>,
-    /// The first key that is not read yet.
+    /// The key at which the next step starts.
     next: Vec<u8>,
 }
 
@@ -56,7 +56,7 @@ impl Loading for GroupLoading {
 }
 
 impl GroupLoading {
-    /// Reads one record. Returns the key to go on from, unless that is the next one.
+    /// Loads one record. Returns a key to skip ahead to, or `None` to continue with the next record.
     fn read(&mut self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
         let now = self.now;
         match decode_key(key) {
@@ -64,7 +64,7 @@ impl GroupLoading {
                 let group = match GroupValue::decode(value) {
                     Ok(value) => classic::Group::stored(key.group.clone(), value, now),
                     Err(error) => {
-                        self.unreadable.push(format!("group {}, which begins without members: {error}", key.group));
+                        self.unreadable.push(format!("group {}, which is loaded as an empty group: {error}", key.group));
                         classic::Group::new(key.group.clone(), now)
                     }
                 };
@@ -72,7 +72,7 @@ impl GroupLoading {
             }
             Err(error) => self.unreadable.push(format!("a key of {} bytes: {error}", key.len())),
             Ok(Key::Offset(of)) => {
-                // One offset shows that the group exists. The others are skipped: there may be millions.
+                // One offset is enough to show that the group exists. Skip the group's other offsets, since there may be millions.
                 self.has_offsets(&of.group);
                 return Some(first_key_after(&key[..offsets_of(&of.group).len()]));
             }
@@ -80,12 +80,12 @@ impl GroupLoading {
                 let new = || consumer::Group::new(group.detached(), now);
                 let stored = self.consumers.entry(group.detached()).or_insert_with(new);
                 if let Err(error) = stored.restore_part(part, value) {
-                    self.unreadable.push(format!("part of group {group}: {error}"));
+                    self.unreadable.push(format!("a record of group {group}: {error}"));
                 }
             }
             Ok(Key::Other(PENDING_KEY)) => match self.pending.restore(key, value).map(|key| decode_key(&key)) {
                 Some(Ok(Key::Offset(of))) => self.has_offsets(&of.group),
-                _ => self.unreadable.push("an offset of a transaction".to_owned()),
+                _ => self.unreadable.push("a pending transactional offset".to_owned()),
             },
             Ok(Key::Other(_)) => {}
         }
@@ -97,12 +97,12 @@ impl GroupLoading {
         self.groups.entry(id.clone()).or_insert_with(|| Group::Classic(classic::Group::new(id, self.now)));
     }
 
-    /// Returns the groups, and what could not be read: that stays stored, and its group begins without members.
+    /// Finishes loading. Returns the groups and a description of each unreadable record. Unreadable records stay in storage, and their groups start without members.
     pub(super) fn end(self, consumer_session_ms: u64) -> (BTreeMap<Text, Group>, Vec<String>) {
         let Self { now, mut groups, consumers, unreadable, .. } = self;
         let has_members = |group: &Group| matches!(group, Group::Classic(group) if !group.is_vacant());
         for (id, mut group) in consumers {
-            // Both are there if a migration was committed in part. The classic group is one record, and so whole.
+            // Both forms of a group exist if a migration was only partly committed. Prefer the classic group, which is a single record and therefore complete.
             if !groups.get(&id).is_some_and(has_members) {
                 group.finish_restore(now, consumer_session_ms);
                 groups.insert(id, Group::Consumer(group));
@@ -112,9 +112,9 @@ impl GroupLoading {
     }
 }
 
-/// The first key behind all that begin with `prefix`. There is one: a key's version is never the highest.
+/// Returns the smallest key that sorts after every key starting with `prefix`. Such a key exists because the version at the start of a key is never all `0xff` bytes.
 fn first_key_after(prefix: &[u8]) -> Vec<u8> {
-    let last = prefix.iter().rposition(|byte| *byte != u8::MAX).expect("a version comes first");
+    let last = prefix.iter().rposition(|byte| *byte != u8::MAX).expect("a key starts with a version");
     let mut behind = prefix[..=last].to_vec();
     behind[last] += 1;
     behind
@@ -139,7 +139,7 @@ mod tests {
             expires: None,
             topic: None,
         };
-        // One id ends with the highest character, and another begins with that id.
+        // One group ID ends with the highest code point and is also a prefix of another group ID.
         let ids = ["a", "a\u{10ffff}", "a\u{10ffff}b", "b", "group"].map(Text::from);
         let mut values = LastValues::default();
         for id in &ids {
@@ -153,7 +153,7 @@ mod tests {
         while loading.go_on(&values, 2) {
             steps += 1;
         }
-        assert_eq!(steps, 3, "two groups each");
+        assert_eq!(steps, 3, "each step loads two groups");
         let (groups, unreadable) = loading.end(45_000);
         assert_eq!((groups.into_keys().collect(), unreadable), (ids.to_vec(), Vec::new()));
     }

@@ -6,12 +6,12 @@ use super::record::MemberValue;
 use super::{Moment, Ticket};
 use crate::protocol::value::Text;
 
-/// A request that is answered later.
+/// A member's request whose response is deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Waiting {
-    /// JoinGroup: it waits for the others.
+    /// A JoinGroup request that is waiting for the other members to join.
     Join(Ticket),
-    /// SyncGroup: it waits for its assignment.
+    /// A SyncGroup request that is waiting for the leader's assignments.
     Sync(Ticket),
 }
 
@@ -24,15 +24,15 @@ pub(super) struct Member {
     pub(super) client_host: Text,
     pub(super) rebalance_timeout_ms: u64,
     pub(super) session_timeout_ms: u64,
-    /// The protocols that it supports, in order of preference, each with its metadata.
+    /// The member's supported protocols in order of preference, each with its metadata.
     pub(super) protocols: Vec<(Text, Bytes)>,
     pub(super) assignment: Bytes,
     pub(super) waiting: Option<Waiting>,
-    /// Whether it has never been in a generation.
+    /// Whether the member has not been part of any generation yet.
     pub(super) is_new: bool,
-    /// Whether it has asked for its assignment in this generation.
+    /// Whether the member has sent SyncGroup in the current generation.
     pub(super) synced: bool,
-    /// When it is removed. `None` while a request of it waits: that is a sign of life. Only its first join has a limit.
+    /// The time at which the member's session expires. `None` while the member has a waiting request, which shows that it is alive. The exception is a new member's first JoinGroup, which has its own timeout.
     pub(super) expires: Option<Moment>,
 }
 
@@ -46,7 +46,7 @@ impl Member {
         self.protocols.iter().any(|(name, _)| name == protocol)
     }
 
-    /// The candidate that it prefers.
+    /// Returns the member's preferred protocol among `candidates`.
     pub(super) fn vote<'a>(&'a self, candidates: &[Text]) -> Option<&'a Text> {
         self.protocols.iter().map(|(name, _)| name).find(|name| candidates.contains(name))
     }
@@ -55,7 +55,7 @@ impl Member {
         matches!(self.waiting, Some(Waiting::Join(_)))
     }
 
-    /// Its approximate size in its group's record.
+    /// Returns the member's approximate size in the group record, in bytes.
     pub(super) fn bytes(&self, protocol: Option<&Text>) -> usize {
         let instance = self.instance_id.as_ref().map_or(0, |id| id.len());
         let says = protocol.map_or(0, |protocol| self.metadata(protocol).len());
@@ -75,7 +75,7 @@ impl Member {
         }
     }
 
-    /// Restores a stored member. Its session begins anew.
+    /// Restores a member from its persisted form and restarts its session timeout.
     pub(super) fn stored(value: MemberValue, protocol: Option<&Text>, now: Moment) -> Self {
         let session_timeout_ms = u64::try_from(value.session_timeout).unwrap_or(0);
         Self {

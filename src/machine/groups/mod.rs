@@ -1,14 +1,10 @@
-//! The group coordinator: the members of groups, their assignments, and their committed offsets.
+//! The group coordinator, which manages group membership, assignments and committed offsets.
 //!
-//! The durable state is the last value of each key in a `__consumer_offsets` partition ([`record`]). The leader of that
-//! partition is the coordinator. It keeps the groups in memory ([`shard::GroupShard`]), decides at once, and
-//! answers when the records of this and all earlier decisions are committed. Waiting requests and session timeouts are
-//! in its memory only: a new leader reads the records and begins every member's session anew.
+//! The durable state is the latest value of each key in a `__consumer_offsets` partition ([`record`]), and the leader of that partition is the coordinator. The coordinator keeps the groups in memory ([`shard::GroupShard`]) and decides each request immediately, but responds only after the records of that decision and all earlier ones are committed. Waiting requests and session timeouts exist only in memory: a new leader loads the records and restarts every member's session.
 //!
-//! Pure: time, ids and the outcome of commits come in as arguments.
+//! This module is pure: time, IDs and commit outcomes are passed in as arguments.
 //!
-//! Invariants: `zombie-commit` (only members of the present generation commit offsets), `dual-owner` (a member gets
-//! only the assignment of the generation that it joined), `group-offset-regress`.
+//! Invariants: `zombie-commit` (only members of the current generation can commit offsets), `dual-owner` (a member receives only the assignment of the generation that it joined), `group-offset-regress`.
 
 mod answer;
 mod pending;

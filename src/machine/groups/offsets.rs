@@ -1,6 +1,6 @@
-//! The offsets of a coordinator's groups: committed, read, and deleted when no group needs them any more.
+//! Commits, fetches, expires and deletes the offsets of a coordinator's groups.
 //!
-//! They are in committed state only ([`LastValues`]), not a second time with the groups.
+//! Offsets are kept only in the committed state ([`LastValues`]). The in-memory groups do not hold a second copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,25 +18,25 @@ use crate::machine::last_values::LastValues;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 
-/// The most offsets that one call deletes.
+/// The maximum number of offsets that one expiration pass deletes.
 const EXPIRED_AT_ONCE_MAX: usize = 10_000;
-/// The most offsets that one call looks at: other requests wait meanwhile.
+/// The maximum number of offsets that one expiration pass scans, since the pass blocks other requests.
 const LOOKED_AT_ONCE_MAX: usize = 100_000;
-/// The most bytes that one request may commit. Each key has the group's name, so a small request can ask for much.
+/// The maximum total size of the records that one commit may write. Every key repeats the group ID, so a small request can produce a large write.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
-/// The approximate size of an offset's record without its names and metadata.
+/// The approximate size of an offset record, excluding the group ID, topic name and metadata.
 const OFFSET_BYTES: usize = 64;
 
-/// An OffsetCommit.
+/// An OffsetCommit request.
 #[derive(Clone, Debug)]
 pub struct Commit {
-    /// The request to answer.
+    /// Identifies the request so that the response can be routed back.
     pub ticket: Ticket,
-    /// The member that commits.
+    /// The member that is committing.
     pub member: MemberIdentity,
-    /// Topics, partitions and offsets. The partitions exist.
+    /// The offsets to commit, by topic and partition. The caller has checked that the partitions exist.
     pub offsets: Vec<(Text, PartitionIndex, Committed)>,
-    /// Whether the client knows [`ErrorCode::GROUP_ID_NOT_FOUND`], and member epochs (version 9).
+    /// Whether the client supports member epochs and [`ErrorCode::GROUP_ID_NOT_FOUND`] (version 9 and later).
     pub knows_member_epochs: bool,
 }
 
@@ -54,17 +54,17 @@ impl Commit {
     }
 }
 
-/// The member that reads offsets, if the request names one.
+/// Identifies the member that sent an OffsetFetch request.
 #[derive(Clone, Debug)]
 pub struct OffsetReader {
-    /// The member's id.
+    /// The member ID, if the request has one.
     pub member_id: Option<Text>,
-    /// Its epoch; negative for a client that is no member.
+    /// The member epoch. Negative if the client is not a group member.
     pub epoch: i32,
 }
 
 impl GroupShard {
-    /// Commits all offsets of an OffsetCommit, or none.
+    /// Handles OffsetCommit. Either all offsets in the request are committed or none is.
     pub fn commit_offsets(&mut self, now: Now, id: &Text, commit: Commit, out: &mut Effects) {
         let Commit { ticket, ref member, ref offsets, knows_member_epochs } = commit;
         let checked = self.with(id, |group, _| match group {
@@ -82,6 +82,7 @@ impl GroupShard {
             None => Err(ErrorCode::ILLEGAL_GENERATION),
         };
         let checked = checked.and_then(|()| commit.check_size(id));
+
         if checked.is_ok() {
             for (topic, partition, committed) in offsets {
                 let key = offset_key(id, topic, *partition);
@@ -92,10 +93,10 @@ impl GroupShard {
         out.answer(ticket, checked.err().unwrap_or(ErrorCode::NONE));
     }
 
-    /// The committed offsets of a group: of the `wanted` partitions, or all.
+    /// Returns a group's committed offsets for the `wanted` partitions, or for all partitions if `wanted` is `None`.
     ///
     /// # Errors
-    /// Why the member may not read them.
+    /// Returns an error code if the member is unknown or its epoch does not match.
     pub fn fetch(
         &self,
         id: &Text,
@@ -106,7 +107,8 @@ impl GroupShard {
         if let Some(Group::Consumer(group)) = self.groups.get(id) {
             group.check_fetch(reader.member_id.as_ref(), reader.epoch)?;
         }
-        // An offset that cannot be decoded was committed by an unknown version: it counts as none.
+
+        // An offset that cannot be decoded was written in an unknown format, and is treated as not committed.
         let read = |value: &[u8]| Committed::decode(value).ok();
         let Some(wanted) = wanted else {
             let prefix = offsets_of(id);
@@ -116,6 +118,7 @@ impl GroupShard {
             });
             return Ok(all.collect());
         };
+
         let each = wanted.iter().flat_map(|(topic, partitions)| {
             partitions.iter().map(move |partition| (topic.clone(), PartitionIndex(*partition)))
         });
@@ -126,10 +129,9 @@ impl GroupShard {
         Ok(found.collect())
     }
 
-    /// Deletes what is not needed any more: offsets of deleted topics, old offsets of groups without members, old
-    /// offsets of topics that their group does not subscribe to, and groups of which nothing is left. `topic_id`
-    /// returns the id that a topic's name has now. Looks at the offsets behind `after`. Returns where the next call has
-    /// to go on, if any are left.
+    /// Runs one offset expiration pass over the keys after `after`. Returns the position at which the next pass must resume, or `None` if the scan is complete.
+    ///
+    /// The pass deletes offsets of deleted topics, expired offsets of empty groups, expired offsets of topics that their group no longer subscribes to, and groups with neither members nor offsets. `topic_id` resolves a topic name to its current ID.
     pub fn expire_offsets(
         &mut self,
         now: Now,
@@ -142,7 +144,7 @@ impl GroupShard {
         let forgotten_before = out.records.len();
         let mut looked_at = 0;
         for (key, value) in values.after(after.as_deref()) {
-            // Keys of offsets sort before all others.
+            // Offset keys sort before all other keys, so the first other key ends the scan.
             let Ok(Key::Offset(offset)) = decode_key(key) else { break };
             looked_at += 1;
             let Ok(committed) = Committed::decode(value) else { continue };
@@ -154,7 +156,7 @@ impl GroupShard {
                     topics.as_ref().is_none_or(|topics| topics.contains(&offset.topic))
                 }
             };
-            // An abort leaves the offset as it was, so it is needed while a transaction pends.
+            // Do not expire an offset with a pending transactional commit, because it stays in effect if the transaction aborts.
             if is_gone(&committed, topic_id(&offset.topic))
                 || (self.is_old(now, group, &committed, &mut is_read) && !self.pending.has_any(key))
             {
@@ -165,12 +167,13 @@ impl GroupShard {
                 return Some(Bytes::copy_from_slice(key));
             }
         }
-        // A group whose last offsets were deleted in this call is deleted by the next one.
+
+        // A group whose last offsets were deleted in this pass is deleted in the next pass.
         self.forget_groups_without_offsets(now, values, out);
         None
     }
 
-    /// Deletes the offsets of one deleted topic, and looks at no others. Returns where it stopped, if any are left.
+    /// Deletes the offsets of a deleted topic without scanning the offsets of other topics. Returns the last key visited if the per-pass limit was reached.
     pub fn forget_topic(
         &self,
         topic: &Text,
@@ -207,21 +210,22 @@ impl GroupShard {
         }
     }
 
-    /// Whether an offset has been kept for long enough.
+    /// Returns whether an offset's retention period has elapsed.
     fn is_old(&self, now: Now, group: &Group, committed: &Committed, is_read: &mut dyn FnMut(&Group) -> bool) -> bool {
         if let Some(expires) = committed.expires {
             return group.is_empty() && expires <= now.wall;
         }
-        // An offset of this age is kept, whatever its group does.
+        // An offset that is younger than the retention period is always kept, regardless of the group's state.
         if now.wall.0.saturating_sub(committed.at.0) < self.limits.offsets_kept_ms {
             return false;
         }
+
         let is_settled = match group {
             Group::Classic(group) => group.state() == classic::State::Stable,
             Group::Consumer(_) => true,
         };
         let since = if group.is_empty() {
-            // If the group never had members, the time counts from the commit.
+            // For a group that never had members, retention is measured from the commit.
             if group.is_simple() { committed.at } else { committed.at.max(group.since()) }
         } else if is_settled && !is_read(group) {
             committed.at
@@ -231,7 +235,7 @@ impl GroupShard {
         now.wall.0.saturating_sub(since.0) >= self.limits.offsets_kept_ms
     }
 
-    /// Deletes offsets of topics that the group does not subscribe to. The answer has a code for each topic.
+    /// Handles OffsetDelete, which deletes offsets only for topics that the group does not subscribe to. The response has an error code for each topic.
     pub fn delete_offsets(
         &mut self,
         id: &Text,
@@ -248,6 +252,7 @@ impl GroupShard {
             },
             Some(Group::Consumer(group)) => Box::new(|topic| group.is_subscribed(topic)),
         };
+
         let mut codes = Vec::with_capacity(topics.len());
         for (topic, partitions) in topics {
             if is_read(topic) {
@@ -264,7 +269,7 @@ impl GroupShard {
     }
 }
 
-/// Whether an offset's topic was deleted. `now` is the id that the topic's name has now.
+/// Returns whether the topic that an offset was committed for has been deleted. `now` is the ID of the topic that currently has that name.
 fn is_gone(committed: &Committed, now: Option<TopicId>) -> bool {
     now.is_none() || committed.topic.is_some_and(|id| Some(id) != now)
 }
@@ -313,9 +318,9 @@ mod tests {
         }
         let mut out = Effects::default();
         assert_eq!(shard.forget_topic(&"stays".into(), &values, topic_id, &mut out), None);
-        assert_eq!(out.records, [], "it has come back");
+        assert_eq!(out.records, [], "the offsets of an existing topic are kept");
         looked_at.set(0);
         assert_eq!(shard.expire_offsets(NOW, &None, &values, topic_id, &mut out), None);
-        assert_eq!((looked_at.take(), out.records.len()), (50 * 101, 50), "all are looked at, for their age");
+        assert_eq!((looked_at.take(), out.records.len()), (50 * 101, 50), "expiration scans all offsets");
     }
 }

@@ -1,7 +1,6 @@
-//! Offsets that transactions have committed, and that count only once their marker says so (decision 17).
+//! Pending transactional offset commits, which take effect only when the transaction's commit marker arrives (decision 17).
 //!
-//! Each is a record of Ottla's own in `__consumer_offsets`. Its key is [`PENDING_KEY`], the offset's key and the
-//! producer's id. Its value is a version, the transaction's number, its rank and the offset's value.
+//! Each pending offset is stored as an Ottla-specific record in `__consumer_offsets`. The key consists of [`PENDING_KEY`], the offset key and the producer ID. The value consists of a version, the transaction number, the commit's rank and the offset value.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,16 +10,16 @@ use crate::ids::{ProducerId, TransactionNumber};
 use crate::machine::last_values::LastValues;
 use crate::machine::shard::{Moment, Record};
 
-/// The version in front of a pending offset's key. Kafka's readers skip it.
+/// The key version that identifies a pending offset record. Kafka's tools skip records with this version.
 pub(super) const PENDING_KEY: i16 = 10_000;
 const VALUE: i16 = 0;
-/// How long a marker is remembered.
+/// How long the coordinator remembers a transaction marker that it has received.
 pub(super) const MARKERS_KEPT_MS: u64 = 30_000;
 
 #[derive(Debug)]
 struct Pending {
     number: TransactionNumber,
-    /// Higher than that of all commits for the same partition that were pending when it came.
+    /// Orders the pending commits for one partition. A new commit ranks above all commits that are already pending.
     rank: u64,
     value: Bytes,
 }
@@ -28,10 +27,10 @@ struct Pending {
 /// The pending offsets of one coordinator partition.
 #[derive(Debug, Default)]
 pub(super) struct PendingOffsets {
-    /// By the offset's key.
+    /// The pending offsets, keyed by offset key and producer ID.
     offsets: BTreeMap<(Bytes, ProducerId), Pending>,
     by_producer: BTreeSet<(ProducerId, Bytes)>,
-    /// The last marker of each producer that has had one lately, and when markers came.
+    /// The transaction number in the latest marker of each producer that recently ended a transaction. `ended_at` holds the arrival times, for expiration.
     ended: BTreeMap<ProducerId, TransactionNumber>,
     ended_at: VecDeque<(Moment, ProducerId, TransactionNumber)>,
 }
@@ -44,14 +43,14 @@ fn stored_key(offset_key: &[u8], producer: ProducerId) -> Bytes {
     [&stored_prefix(offset_key), &producer.0.to_be_bytes()[..]].concat().into()
 }
 
-/// The offset's key and the producer in a stored key.
+/// Splits the key of a pending offset record into the offset key and the producer ID.
 fn split_key(key: &[u8]) -> Option<(Bytes, ProducerId)> {
     let (offset_key, producer) = key.get(2..)?.split_last_chunk()?;
     Some((Bytes::copy_from_slice(offset_key), ProducerId(i64::from_be_bytes(*producer))))
 }
 
 impl PendingOffsets {
-    /// Reads a stored record. Returns the offset's key, or `None` if the record cannot be read.
+    /// Restores a pending offset from its record. Returns the offset key, or `None` if the record cannot be decoded.
     pub(super) fn restore(&mut self, key: &[u8], mut value: &[u8]) -> Option<Bytes> {
         let (key, producer) = split_key(key)?;
         value.try_get_i16().ok().filter(|version| *version == VALUE)?;
@@ -60,7 +59,7 @@ impl PendingOffsets {
         Some(key)
     }
 
-    /// Adds the record of an offset to a transaction.
+    /// Adds a pending offset to a transaction and appends its record to `out`.
     pub(super) fn add(
         &mut self,
         key: Bytes,
@@ -75,7 +74,7 @@ impl PendingOffsets {
         self.insert(key, producer, Pending { number, rank, value });
     }
 
-    /// Takes a marker. What earlier transactions of the producer have left is dropped: their coordinator has lost them.
+    /// Applies a transaction marker by committing or dropping the transaction's pending offsets. Also drops offsets left over from the producer's earlier transactions, which the transaction coordinator has lost track of.
     pub(super) fn end(
         &mut self,
         now: Moment,
@@ -94,6 +93,7 @@ impl PendingOffsets {
                 self.remove(key, producer, out);
             }
         }
+
         while let Some((_, producer, number)) = self.ended_at.pop_front_if(|(at, ..)| at.after(MARKERS_KEPT_MS) < now) {
             if self.ended.get(&producer) == Some(&number) {
                 self.ended.remove(&producer);
@@ -105,23 +105,22 @@ impl PendingOffsets {
         }
     }
 
-    /// Whether the marker of a transaction, or of a later one, has come lately.
+    /// Returns whether a marker for this transaction or a later one was received recently.
     pub(super) fn has_ended(&self, producer: ProducerId, number: TransactionNumber) -> bool {
         self.ended.get(&producer).is_some_and(|last| last.has_reached(number))
     }
 
-    /// Drops the offsets whose keys begin with `prefix`: a later commit or deletion counts instead.
+    /// Drops the pending offsets whose keys start with `prefix`, because a later commit or deletion supersedes them.
     pub(super) fn supersede(&mut self, prefix: &Bytes, out: &mut Vec<Record>) {
         self.drop_up_to(prefix, u64::MAX, out);
     }
 
-    /// Whether an offset pends whose key begins with `prefix`.
+    /// Returns whether any pending offset has a key that starts with `prefix`.
     pub(super) fn has_any(&self, prefix: &[u8]) -> bool {
         !self.offsets.is_empty() && self.under(prefix).next().is_some()
     }
 
-    /// The keys that begin with `prefix` and whose value in `committed` may not be the last word. Among them are those
-    /// whose marker came in this turn: `committed` does not have its outcome yet.
+    /// Returns the offset keys that start with `prefix` and whose value in `committed` may still be changed by a transaction. This includes keys whose marker arrived in the current round, because `committed` does not reflect that marker yet.
     pub(super) fn unstable(&self, prefix: &[u8], committed: &LastValues) -> BTreeSet<Bytes> {
         let stored_prefix = stored_prefix(prefix);
         let stored = committed.with_prefix(&stored_prefix).filter_map(|(key, _)| Some(split_key(key)?.0));
@@ -133,7 +132,7 @@ impl PendingOffsets {
         from.take_while(|((key, _), _)| key.starts_with(prefix))
     }
 
-    /// Drops in the order of ranks: if a turn is committed in part, no earlier commit outlives a later one.
+    /// Drops the pending offsets under `prefix` up to and including `rank`. Tombstones are written in rank order, so that an earlier commit never outlives a later one if the round is only partly committed.
     fn drop_up_to(&mut self, prefix: &[u8], rank: u64, out: &mut Vec<Record>) {
         if self.offsets.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! The records of `__consumer_offsets`, in Kafka's own formats: each key and each value begins with its version.
+//! The records of `__consumer_offsets`, in Kafka's formats. Every key and value starts with its version.
 
 use bytes::Bytes;
 
@@ -8,28 +8,28 @@ use crate::protocol::primitive::{DecodeError, Reader, WireContext, Writer};
 use crate::protocol::value::Text;
 use crate::protocol::wire::{Wire, message};
 
-/// The versions of an offset's key. Only old versions of Kafka wrote 0.
+/// The key versions that identify an offset record. Only old Kafka releases wrote version 0.
 const OFFSET_KEYS: [i16; 2] = [0, 1];
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
 
-/// The version of a stable group's value, which all readers since Kafka 2.3 know.
+/// The value version used for stable groups, which Kafka 2.3 and later can read.
 const GROUP_VALUE: i16 = 3;
-/// The first version with tagged fields.
+/// The first group value version that supports tagged fields.
 const GROUP_VALUE_TAGGED: i16 = 4;
 const OFFSET_VALUE: i16 = 4;
 
-/// The most memory that the vectors of a stored value may take. All that members can send fits.
+/// The heap allocation limit for decoding a persisted value. It is large enough for any value that members can send.
 const HEAP_BYTES_MAX: usize = 256 << 20;
 
 message! {
-    /// What an offset was committed for.
+    /// The key of a committed offset.
     part OffsetKey {
-        /// The group.
+        /// The group ID.
         group: Text [0..],
-        /// The topic's name.
+        /// The topic name.
         topic: Text [0..],
-        /// The partition's number.
+        /// The partition index.
         partition: i32 [0..],
     }
 
@@ -39,78 +39,79 @@ message! {
         offset: i64 [0..],
         /// The leader epoch of the last record read, or -1.
         leader_epoch: i32 [3..] [or -1] [ignorable],
-        /// What the client stores with it.
+        /// The metadata string that the client committed with the offset.
         metadata: Text [0..],
-        /// When it was committed.
+        /// The time of the commit.
         commit_timestamp: i64 [0..],
-        /// When it expires; -1: by the broker's retention.
+        /// The time at which the offset expires, or -1 to use the broker's offset retention.
         expire_timestamp: i64 [1..=1] [or -1] [ignorable],
-        /// The topic's id; zero in what old versions of Kafka wrote.
+        /// The topic ID. Zero in records written by old Kafka releases.
         topic_id: TopicId [4..] [tag 0] [ignorable],
     }
 
-    /// The key of a group's state.
+    /// The key of a group-level record.
     part GroupKey {
-        /// The group.
+        /// The group ID.
         group: Text [0..],
     }
 
-    /// The key of a named part of a group: a member, a regular expression, or a topic.
+    /// The key of a record about one member, regex or topic within a group.
     part NamedKey {
-        /// The group.
+        /// The group ID.
         group: Text [0..],
-        /// The part's name.
+        /// The member ID, regex or topic name.
         name: Text [0..],
     }
 
-    /// A group of the classic protocol.
+    /// The persisted state of a classic group.
     part GroupValue {
         /// The protocol type, such as `consumer`.
         protocol_type: Text [0..],
-        /// Its generation.
+        /// The generation ID.
         generation: i32 [0..],
-        /// The chosen protocol.
+        /// The selected protocol.
         protocol: Option<Text> [0..] [null 0..],
-        /// The member that computes the assignments.
+        /// The member ID of the leader, which computes the assignments.
         leader: Option<Text> [0..] [null 0..],
-        /// Since when it has been in its state.
+        /// The time at which the group entered its current state.
         current_state_timestamp: i64 [2..] [or -1] [ignorable],
         /// The members.
         members: Vec<MemberValue> [0..],
-        /// Ottla's own field, which Kafka's readers skip: how far a rebalance was. See [`Phase`].
+        /// The rebalance [`Phase`]. This field is specific to Ottla, and Kafka's tools skip it.
         phase: i8 [4..] [tag 10000],
     }
 
     /// A member of a classic group.
     part MemberValue {
-        /// Its id.
+        /// The member ID.
         member_id: Text [0..],
-        /// The id of a static member.
+        /// The group instance ID, for a static member.
         group_instance_id: Option<Text> [3..] [null 3..] [ignorable],
-        /// What its client calls itself.
+        /// The client ID.
         client_id: Text [0..],
-        /// Its client's address.
+        /// The client's address.
         client_host: Text [0..],
-        /// How long a rebalance waits for it, in milliseconds; -1: its session timeout.
+        /// The rebalance timeout in milliseconds, or -1 to use the session timeout.
         rebalance_timeout: i32 [1..] [or -1] [ignorable],
-        /// Its session timeout, in milliseconds.
+        /// The session timeout in milliseconds.
         session_timeout: i32 [0..],
-        /// Its metadata for the chosen protocol.
+        /// The member's metadata for the selected protocol.
         subscription: Bytes [0..],
-        /// Its assignment.
+        /// The member's assignment.
         assignment: Bytes [0..],
     }
 }
 
-/// How far the rebalance of a stored group was. Kafka stores a group only when all members have their assignments.
-/// Here, a new coordinator learns of an unfinished rebalance: no member gets an old assignment for a new generation.
+/// The rebalance phase of a persisted group.
+///
+/// Kafka persists a group only once all members have their assignments. Ottla also persists unfinished rebalances, so that a new coordinator never returns an old assignment for a new generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// All members have their assignments.
     Stable,
-    /// All members have joined the generation; the leader has not sent the assignments yet.
+    /// All members have joined the generation, but the leader has not sent the assignments yet.
     Completing,
-    /// All members have to join again.
+    /// All members must rejoin.
     Preparing,
 }
 
@@ -123,7 +124,7 @@ impl Phase {
         }
     }
 
-    /// The phase of a number. One of a newer version means that all members have to join again.
+    /// Returns the phase for a persisted code. An unknown code from a newer release maps to `Preparing`, which makes all members rejoin.
     #[must_use]
     pub fn from_number(number: i8) -> Self {
         match number {
@@ -134,25 +135,25 @@ impl Phase {
     }
 }
 
-/// What a record is about.
+/// The decoded key of a `__consumer_offsets` record.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Key {
     /// A committed offset.
     Offset(OffsetKey),
-    /// A group of the classic protocol.
+    /// A classic group.
     Group(GroupKey),
-    /// Part of a group of the consumer protocol.
+    /// One part of the state of a consumer protocol group.
     Consumer {
-        /// The group.
+        /// The group ID.
         group: Text,
-        /// Which part of it.
+        /// The part of the group's state that the record holds.
         part: Part,
     },
-    /// A kind that this version does not know. Its records are kept.
+    /// A record type that this release does not know. Such records are preserved.
     Other(i16),
 }
 
-/// The part of a group of the consumer protocol (KIP-848) that a record is about.
+/// Identifies which part of a consumer protocol group's state (KIP-848) a record holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The group's epoch.
@@ -170,7 +171,7 @@ pub enum Part {
 }
 
 impl Part {
-    /// The version in front of the key.
+    /// Returns the key version that identifies this record type.
     const fn number(&self) -> i16 {
         match self {
             Self::Epoch => 3,
@@ -183,20 +184,20 @@ impl Part {
     }
 }
 
-/// How a value's fields are encoded.
+/// Returns the wire context for `version`, with flexible encoding from version `flexible_from` on.
 pub(in crate::machine) fn at(version: i16, flexible_from: i16) -> WireContext {
     WireContext { version, flexible: version >= flexible_from, nullable: false }
 }
 
-/// Encodes a value, with its version in front.
+/// Encodes a value, prefixed with its version.
 pub(in crate::machine) fn encode(version: i16, flexible_from: i16, value: &impl Wire) -> Bytes {
     let mut writer = Writer::with_capacity(64);
     writer.i16(version);
-    value.write(&mut writer, at(version, flexible_from)).expect("each field is there in the version that is written");
+    value.write(&mut writer, at(version, flexible_from)).expect("every field exists in the written version");
     writer.into_bytes()
 }
 
-/// Reads the version in front, and returns a reader of the rest.
+/// Reads the version prefix, and returns it together with a reader for the remaining bytes.
 pub(in crate::machine) fn versioned(bytes: &[u8]) -> Result<(i16, Reader), DecodeError> {
     use crate::protocol::primitive::Source;
     let mut reader = Reader::new(Bytes::copy_from_slice(bytes), HEAP_BYTES_MAX);
@@ -205,10 +206,10 @@ pub(in crate::machine) fn versioned(bytes: &[u8]) -> Result<(i16, Reader), Decod
 
 pub(in crate::machine) const NEVER: i16 = i16::MAX;
 
-/// Decodes a key.
+/// Decodes a record key.
 ///
 /// # Errors
-/// When it is damaged.
+/// Returns an error if the key is corrupt.
 pub fn decode_key(bytes: &[u8]) -> Result<Key, DecodeError> {
     let (version, mut reader) = versioned(bytes)?;
     let group = |reader: &mut Reader| GroupKey::read(reader, at(0, NEVER)).map(|key| key.group);
@@ -229,32 +230,32 @@ pub fn decode_key(bytes: &[u8]) -> Result<Key, DecodeError> {
     })
 }
 
-/// The key of one partition's offset.
+/// Encodes the key of a group's committed offset for one partition.
 #[must_use]
 pub fn offset_key(group: &Text, topic: &Text, partition: PartitionIndex) -> Bytes {
     let key = OffsetKey { group: group.clone(), topic: topic.clone(), partition: partition.0 };
     encode_key(OFFSET_KEY, &key)
 }
 
-/// What the keys of all offsets of a group begin with.
+/// Returns the key prefix shared by all offsets of a group.
 #[must_use]
 pub fn offsets_of(group: &Text) -> Bytes {
     encode_key(OFFSET_KEY, &GroupKey { group: group.clone() })
 }
 
-/// What the keys of a group's offsets of one topic begin with.
+/// Returns the key prefix shared by a group's offsets for one topic.
 #[must_use]
 pub fn offsets_of_topic(group: &Text, topic: &Text) -> Bytes {
     encode_key(OFFSET_KEY, &NamedKey { group: group.clone(), name: topic.clone() })
 }
 
-/// The key of a classic group.
+/// Encodes the key of a classic group's record.
 #[must_use]
 pub fn group_key(group: &Text) -> Bytes {
     encode_key(GROUP_KEY, &GroupKey { group: group.clone() })
 }
 
-/// The key of a part of a group of the consumer protocol.
+/// Encodes the key for one part of a consumer protocol group's state.
 #[must_use]
 pub fn part_key(group: &Text, part: &Part) -> Bytes {
     let group = group.clone();
@@ -266,28 +267,28 @@ pub fn part_key(group: &Text, part: &Part) -> Bytes {
     }
 }
 
-/// Encodes a key. The number in front tells kinds of keys apart; the fields are always those of version 0.
+/// Encodes a key. The leading `number` identifies the record type, and the fields always use the version 0 encoding.
 fn encode_key(number: i16, key: &impl Wire) -> Bytes {
     let mut writer = Writer::with_capacity(64);
     writer.i16(number);
-    key.write(&mut writer, at(0, NEVER)).expect("each field is there in version 0");
+    key.write(&mut writer, at(0, NEVER)).expect("every key field exists in version 0");
     writer.into_bytes()
 }
 
-/// A committed offset, as the rest of the broker uses it.
+/// A decoded committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     /// The offset of the next record to read.
     pub offset: Offset,
     /// The leader epoch of the last record read, or -1.
     pub leader_epoch: i32,
-    /// What the client stores with it.
+    /// The metadata string that the client committed with the offset.
     pub metadata: Text,
-    /// When it was committed.
+    /// The time of the commit.
     pub at: Timestamp,
-    /// When it expires, if the client said so (commits up to version 4).
+    /// The expiration time, if the client specified a retention time (OffsetCommit up to version 4).
     pub expires: Option<Timestamp>,
-    /// The topic's id, if it was known.
+    /// The topic ID, if it was known at commit time.
     pub topic: Option<TopicId>,
 }
 
@@ -303,14 +304,14 @@ impl Committed {
             expire_timestamp: self.expires.map_or(-1, |at| at.0),
             topic_id: self.topic.unwrap_or_default(),
         };
-        // Only version 1 has a field for the expiry.
+        // Only value version 1 has an expiration timestamp.
         encode(if self.expires.is_some() { 1 } else { OFFSET_VALUE }, OFFSET_VALUE, &value)
     }
 
     /// Decodes a record's value.
     ///
     /// # Errors
-    /// When it is damaged or of a newer version.
+    /// Returns an error if the value is corrupt or was written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (version, mut reader) = versioned(bytes)?;
         let value = OffsetValue::read(&mut reader, at(version, OFFSET_VALUE))?;
@@ -326,7 +327,7 @@ impl Committed {
 }
 
 impl GroupValue {
-    /// Encodes the record's value, in the oldest version that can hold the phase.
+    /// Encodes the record's value, using the oldest version that can represent `phase`.
     #[must_use]
     pub fn encode(mut self, phase: Phase) -> Bytes {
         self.phase = phase.number();
@@ -337,7 +338,7 @@ impl GroupValue {
     /// Decodes a record's value.
     ///
     /// # Errors
-    /// When it is damaged or of a newer version.
+    /// Returns an error if the value is corrupt or was written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (version, mut reader) = versioned(bytes)?;
         Self::read(&mut reader, at(version, GROUP_VALUE_TAGGED))
@@ -405,7 +406,7 @@ mod tests {
             assert_eq!(Phase::from_number(read.phase), phase);
             assert_eq!(GroupValue { phase: 0, ..read }, value);
         }
-        assert_eq!(value.clone().encode(Phase::Stable)[..2], [0, 3], "readers of old know it");
+        assert_eq!(value.clone().encode(Phase::Stable)[..2], [0, 3], "old Kafka tools can read version 3");
     }
 
     #[test]

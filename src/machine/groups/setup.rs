@@ -1,4 +1,4 @@
-//! What a group coordinator needs besides its records: limits, and the topics of the cluster.
+//! The group coordinator's dependencies: its limits and its view of the cluster's topics.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,66 +6,66 @@ use std::sync::Arc;
 use crate::ids::TopicId;
 use crate::protocol::value::Text;
 
-/// The most bytes of the members' metadata in a group, and of their assignments: all may have to be written at once.
+/// The size limit for a group's member metadata, and separately for its assignments. The limit exists because the whole group may have to be written at once.
 pub(crate) const GROUP_BYTES_MAX: usize = 8 << 20;
 
-/// The topics of the cluster, as a coordinator sees them.
+/// The group coordinator's view of the cluster's topics.
 pub trait Topics {
     /// Returns a number that changes whenever a topic may have changed.
     fn version(&self) -> u64;
-    /// Returns the topic that has this name now.
+    /// Returns the topic that currently has the given name.
     fn find(&self, name: &str) -> Option<KnownTopic>;
     /// Returns the name of a topic.
     fn name(&self, id: TopicId) -> Option<Text>;
     /// Returns the names of all topics.
     fn names(&self) -> Vec<Text>;
-    /// The names of topics that were created, deleted or given more partitions since `version`; `None` if not known.
+    /// Returns the names of the topics that were created, deleted or expanded since `version`, or `None` if these changes are unknown.
     fn names_since(&self, version: u64) -> Option<Vec<Text>>;
-    /// Whether ACLs keep a topic from a client. When that changes, so does the version, and the changed names are not known.
+    /// Returns whether ACLs hide a topic from a client. An ACL change also changes `version` and makes `names_since` return `None`.
     fn is_hidden(&self, _name: &str, _from: &Viewer) -> bool {
         false
     }
 }
 
-/// A client to which ACLs apply.
+/// The identity of a client, used to check which topics its ACLs allow it to see.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Viewer {
-    /// Its principal.
+    /// The client's principal.
     pub principal: Text,
-    /// Its address.
+    /// The client's IP address.
     pub address: IpAddr,
 }
 
-/// A topic of the cluster.
+/// The ID and partition count of an existing topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnownTopic {
-    /// Its id.
+    /// The topic ID.
     pub id: TopicId,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: i32,
 }
 
-/// The timeouts of groups, and how many members a group may have.
+/// The timeouts and size limit that apply to groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The shortest session timeout: `group.min.session.timeout.ms`.
+    /// The minimum session timeout (`group.min.session.timeout.ms`).
     pub session_ms_min: i32,
-    /// The longest session timeout: `group.max.session.timeout.ms`.
+    /// The maximum session timeout (`group.max.session.timeout.ms`).
     pub session_ms_max: i32,
-    /// How long the first members of an empty group wait for others: `group.initial.rebalance.delay.ms`.
+    /// How long the first rebalance of an empty group waits for more members (`group.initial.rebalance.delay.ms`).
     pub initial_delay_ms: u64,
-    /// The most members a group may have: `group.max.size`.
+    /// The maximum number of members in a group (`group.max.size`).
     pub members_max: usize,
-    /// How long a member of the consumer protocol may be silent: `group.consumer.session.timeout.ms`.
+    /// The session timeout for consumer protocol members (`group.consumer.session.timeout.ms`).
     pub consumer_session_ms: u64,
-    /// How often it has to send a heartbeat: `group.consumer.heartbeat.interval.ms`.
+    /// The heartbeat interval for consumer protocol members (`group.consumer.heartbeat.interval.ms`).
     pub consumer_heartbeat_ms: i32,
-    /// How long offsets are kept without members that need them: `offsets.retention.minutes`.
+    /// How long offsets are retained once no member uses them (`offsets.retention.minutes`).
     pub offsets_kept_ms: i64,
 }
 
 impl Default for Limits {
-    /// Kafka's defaults.
+    /// Returns Kafka's defaults.
     fn default() -> Self {
         Self {
             session_ms_min: 6_000,
@@ -79,11 +79,11 @@ impl Default for Limits {
     }
 }
 
-/// What a group coordinator needs besides its records.
+/// The configuration and dependencies of a group coordinator.
 #[derive(Clone)]
 pub struct Setup {
-    /// The timeouts of groups, and their size.
+    /// The timeouts and size limit that apply to groups.
     pub limits: Limits,
-    /// The topics of the cluster.
+    /// The coordinator's view of the cluster's topics.
     pub topics: Arc<dyn Topics + Send + Sync>,
 }

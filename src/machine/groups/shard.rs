@@ -1,4 +1,4 @@
-//! The groups of one coordinator partition, as its leader has them in memory: a *shard* of all groups.
+//! The group coordinator *shard*: the in-memory state of the groups that belong to one coordinator partition, held by that partition's leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,15 +27,15 @@ use crate::protocol::messages::list_groups::ListedGroup;
 use crate::protocol::messages::sync_group::SyncGroupResponse;
 use crate::protocol::value::Text;
 
-/// The state of a group that does not exist.
+/// The state name that is reported for a group that does not exist.
 const DEAD: &str = "Dead";
 
 /// The groups of one coordinator partition.
 pub struct GroupShard {
     pub(super) groups: BTreeMap<Text, Group>,
-    /// When each group has something to do.
+    /// The next deadline of each group.
     deadlines: BTreeSet<(Moment, Text)>,
-    /// Classic groups that have refused a member which the stored group still has.
+    /// The classic groups that must be persisted because they rejected a member that their persisted record may still list.
     refusing: BTreeSet<Text>,
     pub(super) pending: PendingOffsets,
     pub(super) limits: Limits,
@@ -76,17 +76,17 @@ impl Shard for GroupShard {
                 group.next_deadline()
             });
             self.downgrade_if_due(now, &id, out);
-            let next = next.expect("a group that is forgotten takes its deadline along");
-            assert!(next.is_none_or(|next| next > heard_until), "what was due is done");
+            let next = next.expect("every deadline belongs to an existing group");
+            assert!(next.is_none_or(|next| next > heard_until), "all due deadlines have been handled");
         }
     }
 
-    /// Writes each changed classic group once, however many members have left.
+    /// Writes one record for each changed classic group, regardless of how often the group changed in this round.
     fn end_turn(&mut self, out: &mut Effects) {
         let mut changed = out.take_changed();
         changed.append(&mut self.refusing);
         for id in changed {
-            // A group that was deleted or changed its protocol has added its own records.
+            // Skip groups that were deleted or changed protocol, because their records have already been added.
             if let Some(Group::Classic(group)) = self.groups.get_mut(&id) {
                 out.records.push(group.store());
             }
@@ -96,7 +96,7 @@ impl Shard for GroupShard {
 }
 
 impl GroupShard {
-    /// Reads all committed groups at once. Returns the shard, and what could not be read.
+    /// Loads all committed groups in one call. Returns the shard and a description of each unreadable record.
     #[cfg(test)]
     pub fn load(
         values: &LastValues,
@@ -110,12 +110,13 @@ impl GroupShard {
         Self::new(loading, Setup { limits, topics })
     }
 
-    /// Changes a group, and updates its deadline.
+    /// Runs `change` on a group and updates the group's deadline. Returns `None` if the group does not exist.
     pub(super) fn with<T>(&mut self, id: &Text, change: impl FnOnce(&mut Group, &dyn Topics) -> T) -> Option<T> {
         let group = self.groups.get_mut(id)?;
         let before = group.next_deadline();
         let changed = change(group, &*self.topics);
         let after = group.next_deadline();
+
         if matches!(group, Group::Classic(group) if group.must_store()) {
             self.refusing.insert(id.clone());
         }
@@ -128,14 +129,14 @@ impl GroupShard {
         Some(changed)
     }
 
-    /// Adds a group, or replaces the present one.
+    /// Adds a group, replacing any existing group with the same ID.
     pub(super) fn put(&mut self, id: &Text, group: Group) {
         self.take_out(id);
         self.deadlines.extend(group.next_deadline().map(|at| (at, id.clone())));
         self.groups.insert(id.clone(), group);
     }
 
-    /// Turns a group back into a classic one if its last member of the consumer protocol has left.
+    /// Downgrades a group to the classic protocol if its last consumer protocol member has left.
     fn downgrade_if_due(&mut self, now: Now, id: &Text, out: &mut Effects) {
         let is_due = |group: &Group| matches!(group, Group::Consumer(group) if group.is_all_classic());
         if !self.groups.get(id).is_some_and(is_due) {
@@ -161,12 +162,14 @@ impl GroupShard {
         if let Some(code) = code {
             return out.answer(join.ticket, join.refused(code));
         }
+
         let is_new = !self.groups.contains_key(id);
         if is_new {
             self.put(id, Group::Classic(classic::Group::new(id.clone(), now)));
         } else if let Err(code) = self.convert_empty_to_classic(now, id, &join, out) {
             return out.answer(join.ticket, join.refused(code));
         }
+
         let limits = self.limits;
         self.with(id, |group, topics| match group {
             Group::Classic(group) => group.join(now, &limits, join, out),
@@ -175,13 +178,14 @@ impl GroupShard {
                 out.answer(join.ticket, joined.unwrap_or_else(|code| join.refused(code)));
             }
         });
+
         self.downgrade_if_due(now, id, out);
         if is_new && matches!(self.groups.get(id), Some(Group::Classic(group)) if group.is_vacant()) {
             self.take_out(id);
         }
     }
 
-    /// Turns an empty group of the consumer protocol into a classic one, if the client may join that.
+    /// Converts an empty consumer protocol group into a classic group, provided that the JoinGroup request is valid for it.
     fn convert_empty_to_classic(
         &mut self,
         now: Now,
@@ -196,6 +200,7 @@ impl GroupShard {
         if join.protocol_type != CONSUMER || join.protocols.is_empty() {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
+
         let since = group.since();
         if let Some(Group::Consumer(group)) = self.take_out(id) {
             let group = group.into_classic(Now { wall: since, ..now }, &self.limits, &*self.topics, out);
@@ -226,7 +231,7 @@ impl GroupShard {
         out.answer(ticket, code.unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID));
     }
 
-    /// Handles LeaveGroup, for members given by member id and instance id.
+    /// Handles LeaveGroup for the given (member ID, instance ID) pairs.
     pub fn leave(&mut self, now: Now, id: &Text, ticket: Ticket, members: &[(Text, Option<Text>)], out: &mut Effects) {
         let limits = self.limits;
         let left = self.with(id, |group, topics| match group {
@@ -267,6 +272,7 @@ impl GroupShard {
         let mut heartbeat = beat.heartbeat;
         heartbeat.check(id, beat.must_have_id)?;
         let limits = self.limits;
+
         if heartbeat.leaves() {
             self.consumers(id)?;
             let left = self.with(id, |group, topics| match group {
@@ -275,6 +281,7 @@ impl GroupShard {
             });
             return left.unwrap_or_else(|| Err(no_group(id)));
         }
+
         if heartbeat.member_id.is_empty() {
             heartbeat.member_id = beat.new_id;
         }
@@ -283,6 +290,7 @@ impl GroupShard {
             Err(refusal) if !heartbeat.joins() => return Err(refusal),
             Err(_) => self.create_or_migrate(now, id, &heartbeat, out)?,
         }
+
         let told = self.with(id, |group, topics| match group {
             Group::Consumer(group) => Ok(group.heartbeat(now, &limits, &heartbeat, topics, out)),
             Group::Classic(_) => Err(not_consumers(id)),
@@ -298,7 +306,7 @@ impl GroupShard {
         }
     }
 
-    /// Creates a group of the consumer protocol, or migrates a classic one, for a member that may join it.
+    /// Creates a consumer protocol group or upgrades a classic group, provided that the joining member's heartbeat is valid.
     fn create_or_migrate(
         &mut self,
         now: Now,
@@ -353,13 +361,13 @@ impl GroupShard {
         }
     }
 
-    /// All that a new leader must know of a group of the consumer protocol, for tests.
+    /// Formats the state of a consumer protocol group that must survive a coordinator failover, for tests.
     #[cfg(test)]
     pub(super) fn durable(&self, id: &Text) -> Option<String> {
         self.consumers(id).ok().map(consumer::Group::durable)
     }
 
-    /// What DescribeGroups says of a group that does not exist.
+    /// Returns the DescribeGroups result for a group that does not exist.
     #[must_use]
     pub fn dead(id: &Text) -> DescribedGroup {
         DescribedGroup { group_id: id.clone(), group_state: Text::from_static(DEAD), ..Default::default() }
@@ -371,12 +379,12 @@ impl GroupShard {
         self.groups.iter().map(|(id, group)| group.listed(id)).collect()
     }
 
-    /// The name of each group's state, and how many members the group has.
+    /// Iterates over the state name and member count of each group.
     pub fn sizes(&self) -> impl Iterator<Item = (&'static str, usize)> {
         self.groups.values().map(|group| (group.state_name(), group.size()))
     }
 
-    /// Deletes a group without members, and its offsets.
+    /// Handles DeleteGroups for one group by deleting the group and its offsets. The group must be empty.
     pub fn delete(&mut self, id: &Text, values: &LastValues, ticket: Ticket, out: &mut Effects) {
         let code = match self.groups.get(id).map(Group::is_empty) {
             None => ErrorCode::GROUP_ID_NOT_FOUND,
@@ -393,7 +401,7 @@ impl GroupShard {
         out.answer(ticket, code);
     }
 
-    /// Deletes a group without members, but keeps its offsets.
+    /// Deletes an empty group but keeps its offsets.
     pub(super) fn forget(&mut self, id: &Text, values: &LastValues, out: &mut Effects) {
         match self.take_out(id) {
             Some(Group::Consumer(group)) => group.forget_all(out),

@@ -1,4 +1,4 @@
-//! The topics of a cluster, for tests.
+//! An in-memory implementation of the coordinator's topic view, for tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::ids::TopicId;
 use crate::protocol::value::Text;
 use crate::sync::Mutex;
 
-/// Topics that a test changes.
+/// A set of topics that a test can modify.
 #[derive(Debug, Default)]
 pub(super) struct TestTopics {
     state: Mutex<State>,
@@ -17,17 +17,17 @@ pub(super) struct TestTopics {
 #[derive(Debug, Default)]
 struct State {
     topics: BTreeMap<String, KnownTopic>,
-    /// The names of changed topics, one for each version.
+    /// The name of the topic that changed at each version.
     changed: Vec<String>,
-    /// Changes before this version are not known any more.
+    /// The oldest version from which changes are still reported.
     forgotten: usize,
-    /// How many names were returned in lists.
+    /// The number of topic names that `names` and `names_since` have returned.
     listed: usize,
-    /// Principals, each with a topic that it may not see.
+    /// The (principal, topic) pairs for which the topic is hidden from the principal.
     hidden: Vec<(&'static str, &'static str)>,
 }
 
-/// The id of a topic that was created for the `made`th time.
+/// Derives a topic ID from the topic name and `made`, the number of times that the topic has been created.
 fn id(name: &str, made: u8) -> TopicId {
     let mut bytes = [made; 16];
     let name = &name.as_bytes()[..name.len().min(15)];
@@ -62,13 +62,13 @@ impl TestTopics {
         state.forgotten = state.changed.len();
     }
 
-    /// Forgets which topics have changed so far.
+    /// Discards the history of topic changes.
     pub(super) fn forget_changes(&self) {
         let mut state = self.state.lock();
         state.forgotten = state.changed.len();
     }
 
-    /// How many names were listed since the last call.
+    /// Returns the number of topic names listed since the last call, and resets the counter.
     pub(super) fn take_listed(&self) -> usize {
         std::mem::take(&mut self.state.lock().listed)
     }

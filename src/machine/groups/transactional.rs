@@ -1,4 +1,4 @@
-//! A group coordinator's part in transactions: TxnOffsetCommit, markers, and offsets that are not stable yet (KIP-447).
+//! The group coordinator's role in transactions: TxnOffsetCommit, transaction markers and unstable offsets (KIP-447).
 
 use std::collections::BTreeSet;
 
@@ -16,19 +16,19 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::marker::Marker;
 use crate::protocol::value::Text;
 
-/// The word of a transaction's coordinator that the transaction was ongoing, and had this group's partition.
+/// The transaction coordinator's confirmation that a transaction was ongoing and included this group's offsets partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Verified {
-    /// The transaction's producer.
+    /// The transaction's producer ID.
     pub producer: ProducerId,
-    /// The transaction.
+    /// The transaction number.
     pub number: TransactionNumber,
-    /// How many milliseconds ago the coordinator was asked.
+    /// The time since the verification request was sent to the transaction coordinator, in milliseconds.
     pub age_ms: u64,
 }
 
 impl GroupShard {
-    /// Adds all offsets of a TxnOffsetCommit to their transaction, or none.
+    /// Handles TxnOffsetCommit. Either all offsets in the request are added to the transaction or none is.
     pub fn commit_in_transaction(
         &mut self,
         now: Now,
@@ -57,16 +57,16 @@ impl GroupShard {
         commit: &Commit,
         verified: Verified,
     ) -> Result<(), ErrorCode> {
-        // The marker was sent after the coordinator's word. If that is older than this shard, or than the markers that it
-        // remembers, the marker may have come unseen, and the offsets would pend for ever.
+        // The transaction's marker can arrive at any time after the verification. If the verification is older than this shard or than the remembered markers, the marker may have been missed, and the offsets would stay pending forever.
         if verified.age_ms >= now.moment.0.min(MARKERS_KEPT_MS) {
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         if self.pending.has_ended(verified.producer, verified.number) {
             return Err(ErrorCode::INVALID_TXN_STATE);
         }
+
         let member = &commit.member;
-        // Producers from before KIP-447 do not say which member has read the records.
+        // Producers that predate KIP-447 do not identify the member that consumed the records.
         let names_no_member = member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none();
         let checked = self.with(id, |group, _| match group {
             _ if names_no_member || (member.generation < 0 && group.is_empty()) => Ok(()),
@@ -81,14 +81,14 @@ impl GroupShard {
         }
     }
 
-    /// Takes a coordinator's marker: the offsets of its transaction count, or are dropped.
+    /// Applies a transaction marker, which commits or drops the transaction's pending offsets.
     pub fn end_transaction(&mut self, now: Now, marker: Marker, out: &mut Effects) {
         if let Some(number) = marker.number {
             self.pending.end(now.moment, marker.producer.id, number, marker.commits, &mut out.records);
         }
     }
 
-    /// The partitions, among those `wanted`, whose offsets in `values` a transaction may still change.
+    /// Returns the `wanted` partitions whose committed offsets in `values` may still be changed by a transaction.
     #[must_use]
     pub fn unstable(
         &self,
@@ -105,6 +105,7 @@ impl GroupShard {
                 keys.flat_map(|key| self.pending.unstable(&key, values)).collect()
             }
         };
+
         let partition = |key: &[u8]| match decode_key(key) {
             Ok(Key::Offset(key)) => Some((key.topic, PartitionIndex(key.partition))),
             _ => None,

@@ -29,9 +29,9 @@ fn commit(offset: i64) -> Commit {
 #[derive(Clone, Copy)]
 enum Step {
     Plain(i64),
-    /// Producer, transaction, offset.
+    /// A transactional offset commit: producer ID, transaction number and offset.
     Pend(i64, i32, i64),
-    /// Producer, transaction, whether it commits.
+    /// A transaction marker: producer ID, transaction number and whether the transaction commits.
     End(i64, i32, bool),
 }
 use Step::{End, Pend, Plain};
@@ -57,7 +57,7 @@ fn load(values: &LastValues) -> GroupShard {
     GroupShard::load(values, Limits::default(), NOW, TestTopics::new(&[])).0
 }
 
-/// Takes the steps, with a failover before each.
+/// Runs the steps with a coordinator failover before each one, and returns the committed records.
 fn stored(steps: &[Step]) -> LastValues {
     let mut values = LastValues::default();
     for step in steps {
@@ -68,7 +68,7 @@ fn stored(steps: &[Step]) -> LastValues {
     values
 }
 
-/// The committed offset after these steps, and whether it is stable.
+/// Runs the steps and returns the committed offset and whether it is stable.
 fn after(steps: &[Step]) -> (i64, bool) {
     let values = stored(steps);
     let value = values.get(&offset_key(&"g".into(), &"t".into(), PartitionIndex(0)));

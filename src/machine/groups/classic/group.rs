@@ -1,4 +1,4 @@
-//! The state of a classic group: heartbeats, leaving, expiry, and what is stored of it.
+//! The state of a classic group, including heartbeats, leaving, session expiration and persistence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,21 +14,21 @@ use crate::protocol::messages::describe_groups::{DescribedGroup, DescribedGroupM
 use crate::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use crate::protocol::value::Text;
 
-/// The state of a group.
+/// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It has no members.
+    /// The group has no members.
     Empty,
     /// Members are joining the next generation.
     Preparing,
-    /// All have joined; the leader has not sent the assignments yet.
+    /// All members have joined, but the leader has not sent the assignments yet.
     Completing,
     /// Every member has its assignment.
     Stable,
 }
 
 impl State {
-    /// The name that clients know.
+    /// Returns the state name that is reported to clients.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -40,12 +40,12 @@ impl State {
     }
 }
 
-/// Until when a rebalance waits for members.
+/// The deadline until which a rebalance waits for members to join.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum JoinWait {
-    /// The first members of an empty group wait for others. Each that joins (`more`) prolongs the wait.
+    /// The initial rebalance delay of a previously empty group. The delay is extended if another member joins in the meantime (`more`).
     Initial { at: Moment, remaining_ms: u64, more: bool },
-    /// The members of the last generation.
+    /// The rebalance waits for the members of the previous generation to rejoin.
     Members { at: Moment },
 }
 
@@ -57,18 +57,18 @@ impl JoinWait {
     }
 }
 
-/// The member that a request names as its sender.
+/// Identifies the group member that sent a request.
 #[derive(Clone, Debug, Default)]
 pub struct MemberIdentity {
-    /// The member's id.
+    /// The member ID.
     pub member_id: Text,
-    /// The id of a static member.
+    /// The group instance ID, for a static member.
     pub instance_id: Option<Text>,
-    /// Its generation or member epoch; negative for a client that is no member.
+    /// The generation or member epoch. Negative if the client is not a group member.
     pub generation: i32,
 }
 
-/// A group of the classic protocol.
+/// A group that uses the classic protocol.
 #[derive(Debug)]
 pub struct Group {
     pub(super) id: Text,
@@ -78,24 +78,24 @@ pub struct Group {
     pub(super) protocol: Option<Text>,
     pub(super) leader: Option<Text>,
     pub(super) members: BTreeMap<Text, Member>,
-    /// The member ids of static members, by instance id.
+    /// The member IDs of static members, keyed by instance ID.
     pub(super) instances: BTreeMap<Text, Text>,
-    /// Member ids that were given out, but not used yet.
+    /// Member IDs that were issued to clients that have not yet joined with them.
     pub(super) pending: BTreeSet<Text>,
-    /// When members and pending ids expire.
+    /// The expiration times of member sessions and pending member IDs.
     pub(super) expiries: BTreeSet<(Moment, Text)>,
     pub(super) join_wait: Option<JoinWait>,
-    /// Until when all members must have sent SyncGroup.
+    /// The deadline by which all members must have sent SyncGroup.
     pub(super) sync_by: Option<Moment>,
     pub(super) since: Timestamp,
-    /// Whether members were removed that the stored group still has.
+    /// Whether the persisted group record still lists a member that has been removed.
     has_unstored_removal: bool,
-    /// Whether such a member was told so: the next coordinator must not take it for a member again.
+    /// Whether the group must be persisted because a removed member was notified of its removal. Otherwise the next coordinator would accept that member again.
     must_store: bool,
 }
 
 impl Group {
-    /// Makes a group without members.
+    /// Creates an empty group.
     #[must_use]
     pub fn new(id: Text, now: Now) -> Self {
         Self {
@@ -117,7 +117,7 @@ impl Group {
         }
     }
 
-    /// Makes a group of consumers that have their assignments.
+    /// Creates a classic consumer group from members that already have their assignments.
     #[must_use]
     pub(in crate::machine::groups) fn of_consumers(id: Text, generation: i32, members: Vec<Member>, now: Now) -> Self {
         let mut group = Self::new(id, now);
@@ -137,12 +137,12 @@ impl Group {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Whether it has neither members nor pending ids.
+    /// Returns whether the group has neither members nor pending member IDs.
     pub(in crate::machine::groups) fn is_vacant(&self) -> bool {
         self.members.is_empty() && self.pending.is_empty()
     }
 
-    /// Goes on after a migration: with the present assignments, or with a rebalance.
+    /// Resumes the group after a protocol migration. Keeps the current assignments if `with_shares` is set, and starts a rebalance otherwise.
     pub(in crate::machine::groups) fn resume_after_migration(
         &mut self,
         now: Now,
@@ -156,7 +156,7 @@ impl Group {
         self.mark_changed(out);
     }
 
-    /// Answers all waiting requests: their members have to join again.
+    /// Fails all waiting requests with `REBALANCE_IN_PROGRESS`, which makes their members rejoin.
     pub(in crate::machine::groups) fn refuse_all(&mut self, out: &mut Effects) {
         for (id, member) in &mut self.members {
             refuse_waiting(member.waiting.take(), id, ErrorCode::REBALANCE_IN_PROGRESS, out);
@@ -167,7 +167,7 @@ impl Group {
         self.generation
     }
 
-    /// The chosen protocol.
+    /// Returns the selected protocol.
     pub(in crate::machine::groups) fn protocol(&self) -> Option<&Text> {
         self.protocol.as_ref()
     }
@@ -176,7 +176,7 @@ impl Group {
         self.members.values()
     }
 
-    /// Restores a stored group. All sessions begin anew.
+    /// Restores a group from its persisted record. All session timeouts restart.
     #[must_use]
     pub fn stored(id: Text, value: GroupValue, now: Now) -> Self {
         let mut group = Self::new(id, now);
@@ -186,10 +186,12 @@ impl Group {
         if value.members.is_empty() {
             return group;
         }
+
         (group.protocol, group.leader) = (value.protocol, value.leader);
         for member in value.members {
             group.take_in(Member::stored(member, group.protocol.as_ref(), now.moment));
         }
+
         let wait = now.moment.after(group.rebalance_timeout_ms());
         match Phase::from_number(value.phase) {
             Phase::Stable => group.state = State::Stable,
@@ -206,32 +208,32 @@ impl Group {
         group
     }
 
-    /// Its state.
+    /// Returns the group's state.
     #[must_use]
     pub const fn state(&self) -> State {
         self.state
     }
 
-    /// Its protocol type; `None` if it never had members.
+    /// Returns the group's protocol type, or `None` if the group has never had members.
     #[must_use]
     pub fn protocol_type(&self) -> Option<&Text> {
         self.protocol_type.as_ref()
     }
 
-    /// Since when it has been in its state.
+    /// Returns the time at which the group entered its current state.
     #[must_use]
     pub const fn since(&self) -> Timestamp {
         self.since
     }
 
-    /// When [`Group::expire`] has something to do.
+    /// Returns the earliest deadline that [`Group::expire`] has to handle.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Moment> {
         let first = self.expiries.first().map(|(at, _)| *at);
         [first, self.join_wait.map(JoinWait::at), self.sync_by].into_iter().flatten().min()
     }
 
-    /// Renews a member's session. Returns an error if the member has to join again.
+    /// Handles a heartbeat by renewing the member's session. Returns an error code if the member must rejoin.
     pub fn heartbeat(&mut self, now: Now, member: &MemberIdentity) -> ErrorCode {
         if let Err(code) = self.check_generation(member) {
             return code;
@@ -240,7 +242,7 @@ impl Group {
         if self.state == State::Preparing { ErrorCode::REBALANCE_IN_PROGRESS } else { ErrorCode::NONE }
     }
 
-    /// Removes a member: by its id, or a static one by its instance id alone.
+    /// Removes a member. A static member may be identified by its instance ID alone.
     pub fn leave(
         &mut self,
         now: Now,
@@ -265,14 +267,14 @@ impl Group {
             }
             member_id.clone()
         };
+
         self.remove(&id, out);
         self.rebalance(now, limits, out);
         self.complete_if_all_joined(now, out);
         ErrorCode::NONE
     }
 
-    /// Stores the group after members have left: a new coordinator must not wait for them. (The first members of a
-    /// group are in no generation yet.)
+    /// Persists the group after members have left, so that a new coordinator does not wait for them to rejoin. This is unnecessary during the initial rebalance, when the members do not belong to a generation yet.
     pub fn remember_leave(&self, codes: &[ErrorCode], out: &mut Effects) {
         let has_left = codes.iter().any(|code| !code.is_error());
         if has_left && matches!(self.join_wait, Some(JoinWait::Members { .. })) {
@@ -280,12 +282,12 @@ impl Group {
         }
     }
 
-    /// Checks whether a client may commit offsets. Renews its session if it is a member.
+    /// Checks whether a client may commit offsets, and renews its session if it is a member.
     ///
     /// # Errors
-    /// Why it may not.
+    /// Returns the error code with which the commit is rejected.
     pub fn check_commit(&mut self, now: Now, member: &MemberIdentity) -> Result<(), ErrorCode> {
-        // A client that assigns partitions to itself is in no generation, even if it sends a member id.
+        // A client that uses manual partition assignment has no generation, even if it sends a member ID.
         if member.generation < 0 && self.state == State::Empty {
             return Ok(());
         }
@@ -301,13 +303,13 @@ impl Group {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0)
     }
 
-    /// Notes that a member was removed, and whether a request of it is told so.
+    /// Records that a member was removed. `is_told` means that a waiting request of that member is being failed because of the removal.
     pub(super) fn has_removed(&mut self, is_told: bool) {
         self.has_unstored_removal = true;
         self.must_store |= is_told;
     }
 
-    /// Whether the group has to be stored for a refusal that it has given.
+    /// Returns whether the group must be persisted because it rejected a member that its persisted record may still list.
     pub(in crate::machine::groups) const fn must_store(&self) -> bool {
         self.must_store
     }
@@ -334,7 +336,7 @@ impl Group {
         if member.generation == self.generation { Ok(()) } else { Err(ErrorCode::ILLEGAL_GENERATION) }
     }
 
-    /// Renews a member's session. While a request of it waits, it has none.
+    /// Renews a member's session. Does nothing while the member has a waiting request, because its session is suspended then.
     pub(super) fn renew_session(&mut self, id: &Text, now: Now) {
         let Some(member) = self.members.get(id) else { return };
         if member.waiting.is_none() {
@@ -372,7 +374,7 @@ impl Group {
         }
     }
 
-    /// The topics that the members subscribe to; `None` if their metadata does not tell.
+    /// Returns the topics that the members subscribe to, or `None` if their metadata cannot be decoded as consumer subscriptions.
     #[must_use]
     pub fn subscribed(&self) -> Option<BTreeSet<Text>> {
         if self.members.is_empty() {
@@ -381,6 +383,7 @@ impl Group {
         if self.protocol_type.as_deref() != Some(CONSUMER) {
             return None;
         }
+
         let protocol = self.protocol.clone()?;
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
@@ -389,19 +392,19 @@ impl Group {
         Some(topics)
     }
 
-    /// Has the group written at the end of the turn.
+    /// Marks the group as changed, so that its record is written at the end of the current round.
     pub(super) fn mark_changed(&self, out: &mut Effects) {
         out.changes(&self.id, || self.members.values().map(|member| member.bytes(self.protocol.as_ref())).sum());
     }
 
-    /// Returns the record that stores the group.
+    /// Returns the record that persists the group, and clears the flags that track unpersisted removals.
     pub(in crate::machine::groups) fn store(&mut self) -> Record {
         (self.has_unstored_removal, self.must_store) = (false, false);
         self.record()
     }
 
     pub(super) fn record(&self) -> Record {
-        // The first members of a group are in no generation yet: a new coordinator must not wait for them.
+        // Omit the members during the initial rebalance. They do not belong to a generation yet, so a new coordinator must not wait for them.
         let is_begun = !matches!(self.join_wait, Some(JoinWait::Initial { .. }));
         let phase = match self.state {
             State::Preparing if is_begun => Phase::Preparing,
@@ -444,7 +447,7 @@ impl Group {
     }
 }
 
-/// Answers a member's waiting request with an error.
+/// Fails a member's waiting request, if any, with `error_code`.
 pub(super) fn refuse_waiting(waiting: Option<Waiting>, id: &Text, error_code: ErrorCode, out: &mut Effects) {
     match waiting {
         Some(Waiting::Join(ticket)) => {

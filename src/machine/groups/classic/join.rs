@@ -1,4 +1,4 @@
-//! JoinGroup: how members join a group, and join it again.
+//! JoinGroup handling for new and rejoining members of a classic group.
 
 use bytes::Bytes;
 
@@ -12,37 +12,37 @@ use crate::protocol::messages::JoinGroupResponse;
 use crate::protocol::messages::join_group::JoinGroupResponseMember;
 use crate::protocol::value::Text;
 
-/// How long a new member may wait for its first generation.
+/// The maximum time that a new member may wait for its first rebalance to complete.
 const NEW_MEMBER_JOIN_MS: u64 = 5 * 60_000;
 
 /// A JoinGroup request.
 #[derive(Clone, Debug)]
 pub struct JoinRequest {
-    /// The request to answer.
+    /// Identifies the request so that the response can be routed back.
     pub ticket: Ticket,
-    /// The member's id; empty at first.
+    /// The member ID. Empty on the first join.
     pub member_id: Text,
-    /// The id of a static member.
+    /// The group instance ID, for a static member.
     pub instance_id: Option<Text>,
-    /// What its client calls itself.
+    /// The client ID.
     pub client_id: Text,
-    /// Its client's address.
+    /// The client's address.
     pub client_host: Text,
-    /// Its session timeout.
+    /// The member's session timeout.
     pub session_timeout_ms: i32,
-    /// How long a rebalance waits for it; negative: its session timeout.
+    /// How long a rebalance waits for the member to rejoin. If negative, the session timeout is used.
     pub rebalance_timeout_ms: i32,
-    /// The protocol type that it expects.
+    /// The protocol type, such as `consumer`.
     pub protocol_type: Text,
-    /// The protocols that it supports, in order of preference, each with its metadata.
+    /// The member's supported protocols in order of preference, each with its metadata.
     pub protocols: Vec<(Text, Bytes)>,
-    /// An unused id, in case the member has none.
+    /// A freshly generated member ID to assign if the member has none and the group is a classic group.
     pub new_id: Text,
-    /// The same, in case the group is one of the consumer protocol.
+    /// A freshly generated member ID to assign if the member has none and the group uses the consumer protocol.
     pub new_consumer_id: Text,
-    /// Whether a member without an id is only given one, and has to join again with it (version 4).
+    /// Whether a member without an ID receives `MEMBER_ID_REQUIRED` and must rejoin with the assigned ID (version 4 and later).
     pub must_know_id: bool,
-    /// Whether the leader can be told to keep the assignments (KIP-814, version 9).
+    /// Whether the client supports `skip_assignment`, which makes the leader keep the current assignments (KIP-814, version 9 and later).
     pub can_skip_assignment: bool,
 }
 
@@ -53,7 +53,7 @@ impl JoinRequest {
 }
 
 impl Group {
-    /// Adds a member, or notes that it has joined again.
+    /// Handles JoinGroup for a new or rejoining member.
     pub fn join(&mut self, now: Now, limits: &Limits, join: JoinRequest, out: &mut Effects) {
         if !self.has_room(&join.member_id, limits) || self.bytes_with(&join) > GROUP_BYTES_MAX {
             let refused =
@@ -63,6 +63,7 @@ impl Group {
         if !self.shares_protocol(&join) {
             return out.answer(join.ticket, join.refused(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
         }
+
         if join.member_id.is_empty() {
             self.join_new(now, limits, join, out);
         } else {
@@ -72,7 +73,7 @@ impl Group {
     }
 
     fn has_room(&self, member_id: &Text, limits: &Limits) -> bool {
-        // Ids that were given out count too: clients may still join with them.
+        // Pending member IDs count toward the limit, because their clients may still join.
         if member_id.is_empty() && self.pending.len() + self.members.len() >= limits.members_max {
             return false;
         }
@@ -87,7 +88,7 @@ impl Group {
         }
     }
 
-    /// The bytes of all members' metadata, with that of the member that joins.
+    /// Returns the total size of the members' metadata if `join` were accepted.
     fn bytes_with(&self, join: &JoinRequest) -> usize {
         let of =
             |protocols: &[(Text, Bytes)]| protocols.iter().map(|(name, says)| name.len() + says.len()).sum::<usize>();
@@ -138,10 +139,11 @@ impl Group {
         if let Err(code) = self.check_member(&join.member_id, join.instance_id.as_ref()) {
             return out.answer(join.ticket, join.refused(code));
         }
+
         let is_leader = self.leader.as_ref() == Some(&join.member_id);
         let is_same = self.members[&join.member_id].protocols == join.protocols;
         match self.state {
-            // The member has lost the answer for this generation.
+            // The member is retrying because it missed the JoinGroup response for this generation.
             State::Completing if is_same => self.tell_generation(&join, is_leader, out),
             State::Stable if is_same && !is_leader => self.tell_generation(&join, false, out),
             _ => {
@@ -158,7 +160,7 @@ impl Group {
         out.answer(join.ticket, told);
     }
 
-    /// The answer for a member of this generation.
+    /// Builds the JoinGroup response for a member of the current generation.
     pub(super) fn joined(&self, member_id: Text) -> JoinGroupResponse {
         JoinGroupResponse {
             generation_id: self.generation,
@@ -196,6 +198,7 @@ impl Group {
             synced: true,
             expires: None,
         };
+
         if self.members.is_empty() {
             self.protocol_type = Some(join.protocol_type);
         }
@@ -208,14 +211,15 @@ impl Group {
         }
     }
 
-    /// Updates a known member from its new request.
+    /// Updates an existing member from its latest JoinGroup request.
     fn update(&mut self, id: &Text, join: JoinRequest, out: &mut Effects) {
-        let member = self.members.get_mut(id).expect("it was looked up");
+        let member = self.members.get_mut(id).expect("the caller checked that the member exists");
         let session_timeout_ms = u64::try_from(join.session_timeout_ms).unwrap_or(0);
         member.session_timeout_ms = session_timeout_ms;
         member.rebalance_timeout_ms = u64::try_from(join.rebalance_timeout_ms).unwrap_or(session_timeout_ms);
         member.protocols = join.protocols;
         (member.client_id, member.client_host) = (join.client_id, join.client_host);
+
         let is_new = member.is_new;
         let before = member.waiting.replace(Waiting::Join(join.ticket));
         refuse_waiting(before, id, ErrorCode::REBALANCE_IN_PROGRESS, out);
@@ -224,14 +228,15 @@ impl Group {
         }
     }
 
-    /// Lets a static member come back under a new id. A stable group rebalances only if its protocol changes.
+    /// Replaces a rejoining static member's old member ID with a new one. A stable group rebalances only if its selected protocol changes.
     fn replace_static(&mut self, now: Now, limits: &Limits, old: &Text, join: JoinRequest, out: &mut Effects) {
         let id = join.new_id.clone();
         let leader_before = self.leader.clone().unwrap_or_default();
-        let mut member = self.members.remove(old).expect("an instance id leads to a member");
+        let mut member = self.members.remove(old).expect("every instance ID maps to a member");
         self.has_removed(member.waiting.is_some());
         refuse_waiting(member.waiting.take(), old, ErrorCode::FENCED_INSTANCE_ID, out);
         self.expiries.retain(|(_, expiring)| expiring != old);
+
         member.id = id.clone();
         member.expires = None;
         self.instances.extend(member.instance_id.clone().map(|instance| (instance, id.clone())));
@@ -239,12 +244,14 @@ impl Group {
         if self.leader.as_ref() == Some(old) {
             self.leader = Some(id.clone());
         }
+
         let (ticket, can_skip_assignment) = (join.ticket, join.can_skip_assignment);
         self.update(&id, join, out);
         if self.state != State::Stable || self.select_protocol() != self.protocol {
             return self.rebalance(now, limits, out);
         }
-        self.members.get_mut(&id).expect("it was just inserted").waiting = None;
+
+        self.members.get_mut(&id).expect("the member was just inserted").waiting = None;
         self.renew_session(&id, now);
         self.mark_changed(out);
         let is_leader = self.leader.as_ref() == Some(&id);
@@ -252,7 +259,7 @@ impl Group {
             let members = if is_leader { self.joined_members() } else { Vec::new() };
             JoinGroupResponse { members, skip_assignment: is_leader, ..self.joined(id) }
         } else {
-            // The member must not learn that it leads: it would send new assignments, which the others would not get.
+            // Report the previous leader ID. If the member saw itself as the leader, it would compute new assignments that the other members would never receive.
             JoinGroupResponse { leader: leader_before, ..self.joined(id) }
         };
         out.answer(ticket, told);

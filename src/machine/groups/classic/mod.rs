@@ -1,9 +1,8 @@
-//! One group of the classic protocol: its members, its generation, and the requests that wait.
+//! A group that uses the classic protocol: its members, its generation and its waiting requests.
 //!
-//! As in Kafka, a rebalance waits until every known member has joined again, or the longest rebalance timeout has
-//! passed. Then the new generation's leader sends the assignments, and each member gets its own. Unlike in Kafka, a
-//! generation is committed before its members hear of it, and a leave before it is answered: a new coordinator never
-//! gives the same generation to other members (`docs/compatibility.md`).
+//! As in Kafka, a rebalance waits until every known member has rejoined or the longest rebalance timeout has elapsed. The leader of the new generation then sends the assignments, and each member receives its own.
+//!
+//! Unlike in Kafka, a new generation is committed before the JoinGroup responses are sent, and a member's departure is committed before the LeaveGroup response. A new coordinator therefore never reuses a generation for different members (`docs/compatibility.md`).
 
 mod group;
 mod join;

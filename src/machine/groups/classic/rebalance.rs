@@ -1,4 +1,4 @@
-//! Rebalances: how a group gets its next generation.
+//! Rebalances, which advance a classic group to its next generation.
 
 use super::group::{Group, JoinWait, State, sync_refused};
 use crate::machine::groups::answer::Effects;
@@ -9,13 +9,13 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::JoinGroupResponse;
 use crate::protocol::value::Text;
 
-/// How long a rebalance that no member has joined waits at least before it checks again.
+/// The minimum delay before a rebalance that no member has joined is checked again.
 const WAIT_AGAIN_MS: u64 = 1_000;
 
 impl Group {
-    /// Does what was due by `heard_until`.
+    /// Handles all deadlines up to `heard_until`.
     pub fn expire(&mut self, now: Now, heard_until: Moment, limits: &Limits, out: &mut Effects) {
-        // One step may make another due at once: timeouts may be zero.
+        // Timeouts may be zero, so handling one deadline can create another that is already due.
         while self.next_deadline().is_some_and(|at| at <= heard_until) {
             self.expire_once(now, heard_until, limits, out);
         }
@@ -30,9 +30,11 @@ impl Group {
             }
             self.complete_if_all_joined(now, out);
         }
+
         if self.join_wait.is_some_and(|wait| wait.at() <= heard_until) {
             self.waited_for_members(now, limits, out);
         }
+
         if self.sync_by.is_some_and(|by| by <= heard_until) {
             self.sync_by = None;
             let late: Vec<Text> = self.members.values().filter(|it| !it.synced).map(|it| it.id.clone()).collect();
@@ -57,7 +59,7 @@ impl Group {
         }
     }
 
-    /// Begins a rebalance, unless members are joining already.
+    /// Starts a rebalance, unless the group is already preparing one.
     pub(super) fn rebalance(&mut self, now: Now, limits: &Limits, out: &mut Effects) {
         if self.state == State::Preparing {
             return;
@@ -65,11 +67,12 @@ impl Group {
         if self.state == State::Completing {
             let waiting: Vec<(Text, Ticket)> = self.waiting_for_shares().collect();
             for (id, ticket) in waiting {
-                self.members.get_mut(&id).expect("it waits").waiting = None;
+                self.members.get_mut(&id).expect("a waiting member exists").waiting = None;
                 self.renew_session(&id, now);
                 out.answer(ticket, sync_refused(ErrorCode::REBALANCE_IN_PROGRESS));
             }
         }
+
         self.sync_by = None;
         let timeout_ms = self.rebalance_timeout_ms();
         self.join_wait = Some(if self.state == State::Empty {
@@ -93,7 +96,7 @@ impl Group {
         self.members.values().filter(|member| member.is_joining()).count()
     }
 
-    /// Ends the wait: members that have joined form the next generation; static ones that have not stay for now.
+    /// Completes the join phase. The members that have joined form the next generation. Dynamic members that have not joined are removed, but static members are kept.
     fn complete(&mut self, now: Now, out: &mut Effects) {
         self.join_wait = None;
         let has_gone = |member: &&Member| !member.is_joining() && member.instance_id.is_none();
@@ -101,12 +104,14 @@ impl Group {
         for id in gone {
             self.remove(&id, out);
         }
+
         if !self.members.is_empty() && !self.elect() {
-            // Only static members are left, and none is back. Their sessions will end.
+            // Only static members remain and none has rejoined. Keep waiting until one rejoins or their sessions expire.
             let at = now.moment.after(self.rebalance_timeout_ms().max(WAIT_AGAIN_MS));
             self.join_wait = Some(JoinWait::Members { at });
             return;
         }
+
         self.generation = self.generation.checked_add(1).unwrap_or(0);
         self.since = now.wall;
         self.protocol = self.select_protocol();
@@ -115,6 +120,7 @@ impl Group {
             self.leader = None;
             return self.mark_changed(out);
         }
+
         self.state = State::Completing;
         self.sync_by = Some(now.moment.after(self.rebalance_timeout_ms()));
         for member in self.members.values_mut() {
@@ -128,7 +134,7 @@ impl Group {
         let mut everybody = self.joined_members();
         let ids: Vec<Text> = self.members.keys().cloned().collect();
         for id in ids {
-            let member = self.members.get_mut(&id).expect("it is one of them");
+            let member = self.members.get_mut(&id).expect("the member exists");
             let Some(Waiting::Join(ticket)) = member.waiting else { continue };
             (member.waiting, member.is_new) = (None, false);
             self.renew_session(&id, now);
@@ -138,7 +144,7 @@ impl Group {
         }
     }
 
-    /// Keeps the leader if it has joined, or else chooses a member that has. Returns `false` if there is none.
+    /// Keeps the current leader if it has rejoined, and otherwise elects a member that has. Returns `false` if no member has joined.
     fn elect(&mut self) -> bool {
         let has_joined = |id: &Text| self.members.get(id).is_some_and(Member::is_joining);
         if !self.leader.as_ref().is_some_and(has_joined) {
@@ -149,14 +155,14 @@ impl Group {
         true
     }
 
-    /// The protocol that most members prefer, of those that all support.
+    /// Selects the protocol with the most votes among the protocols that all members support.
     pub(super) fn select_protocol(&self) -> Option<Text> {
         let first = self.members.values().next()?;
         let is_known_to_all = |name: &&Text| self.members.values().all(|member| member.knows(name));
         let candidates: Vec<Text> =
             first.protocols.iter().map(|(name, _)| name).filter(is_known_to_all).cloned().collect();
         let votes = |name: &Text| self.members.values().filter(|member| member.vote(&candidates) == Some(name)).count();
-        // The first of those with most votes.
+        // Iterate in reverse so that the earliest candidate wins a tie.
         candidates.iter().rev().max_by_key(|name| votes(name)).cloned()
     }
 }

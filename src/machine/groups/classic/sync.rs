@@ -1,4 +1,4 @@
-//! SyncGroup: how the members of a generation get their assignments.
+//! SyncGroup handling, which distributes the assignments to the members of a generation.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,20 @@ use crate::protocol::value::Text;
 /// A SyncGroup request.
 #[derive(Clone, Debug)]
 pub struct SyncRequest {
-    /// The request to answer.
+    /// Identifies the request so that the response can be routed back.
     pub ticket: Ticket,
-    /// The member that asks.
+    /// The member that sent the request.
     pub member: MemberIdentity,
-    /// The protocol type that it expects.
+    /// The protocol type that the member expects the group to have.
     pub protocol_type: Option<Text>,
-    /// The chosen protocol that it expects.
+    /// The protocol that the member expects the group to have selected.
     pub protocol_name: Option<Text>,
-    /// The assignments of all members, if the leader asks.
+    /// The assignments of all members. Only the leader sends them.
     pub assignments: Vec<(Text, Bytes)>,
 }
 
 impl Group {
-    /// Takes the leader's assignments, and answers each member with its own.
+    /// Handles SyncGroup. Once the leader has sent the assignments, each member receives its own.
     pub fn sync(&mut self, now: Now, sync: SyncRequest, out: &mut Effects) {
         let SyncRequest { ticket, member, protocol_type, protocol_name, assignments } = sync;
         let differs = |told: &Option<Text>, ours: &Option<Text>| told.is_some() && told != ours;
@@ -38,18 +38,19 @@ impl Group {
             if inconsistent { Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) } else { Ok(()) }
         });
         let share_bytes: usize = assignments.iter().map(|(_, share)| share.len()).sum();
-        // Kafka gives this answer when its topic refuses a record for its size.
+        // Kafka returns this error when the group record is too large for the offsets topic.
         let too_large = || if share_bytes > GROUP_BYTES_MAX { Err(ErrorCode::UNKNOWN_SERVER_ERROR) } else { Ok(()) };
         if let Err(code) = checked.and_then(|()| too_large()) {
             return out.answer(ticket, sync_refused(code));
         }
+
         let id = member.member_id;
         match self.state {
             State::Empty => out.answer(ticket, sync_refused(ErrorCode::UNKNOWN_MEMBER_ID)),
             State::Preparing => out.answer(ticket, sync_refused(ErrorCode::REBALANCE_IN_PROGRESS)),
             State::Completing => {
                 self.has_synced(&id);
-                let waiting = &mut self.members.get_mut(&id).expect("it was checked").waiting;
+                let waiting = &mut self.members.get_mut(&id).expect("the member was validated").waiting;
                 let before = waiting.replace(Waiting::Sync(ticket));
                 refuse_waiting(before, &id, ErrorCode::REBALANCE_IN_PROGRESS, out);
                 self.expire_at(&id, None);
@@ -65,7 +66,7 @@ impl Group {
         }
     }
 
-    /// Stores the leader's assignments, and answers the members that wait for them.
+    /// Persists the leader's assignments and responds to the members that are waiting for them.
     fn store_assignments(&mut self, now: Now, assignments: Vec<(Text, Bytes)>, out: &mut Effects) {
         let mut shares: BTreeMap<Text, Bytes> = assignments.into_iter().collect();
         for member in self.members.values_mut() {
@@ -74,9 +75,10 @@ impl Group {
         self.state = State::Stable;
         self.since = now.wall;
         self.mark_changed(out);
+
         let waiting: Vec<(Text, Ticket)> = self.waiting_for_shares().collect();
         for (id, ticket) in waiting {
-            self.members.get_mut(&id).expect("it waits").waiting = None;
+            self.members.get_mut(&id).expect("a waiting member exists").waiting = None;
             self.renew_session(&id, now);
             out.answer(ticket, self.assignment_of(&id));
         }
@@ -99,7 +101,7 @@ impl Group {
     }
 
     fn has_synced(&mut self, id: &Text) {
-        self.members.get_mut(id).expect("it was checked").synced = true;
+        self.members.get_mut(id).expect("the member was validated").synced = true;
         if self.members.values().all(|member| member.synced) {
             self.sync_by = None;
         }

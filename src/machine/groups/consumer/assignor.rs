@@ -1,9 +1,9 @@
-//! The assignors that the coordinator offers to groups of the consumer protocol (KIP-848).
+//! The server-side assignors for groups that use the consumer protocol (KIP-848).
 //!
-//! - `uniform`: members get equally many partitions if subscriptions allow it, and keep theirs as far as that allows.
-//! - `range`: members get ranges of each topic, in the order of their ids: equally large topics are assigned alike.
+//! - `uniform` balances the partition counts as evenly as the subscriptions allow, and moves as few partitions as it can.
+//! - `range` gives each member a contiguous range of each topic, in member ID order, so topics with the same partition count are co-partitioned.
 //!
-//! Each partition of a subscribed topic has exactly one member, which subscribes to that topic (`dual-owner`).
+//! Every partition of a subscribed topic is assigned to exactly one member that subscribes to the topic (`dual-owner`).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,25 +12,25 @@ use super::record::Partitions;
 use crate::ids::TopicId;
 use crate::protocol::value::Text;
 
-/// Roughly how many steps balancing may take if subscriptions differ: each looks at one member for one partition.
+/// The approximate work limit for balancing members with different subscriptions. One step considers one member for one partition.
 const BALANCING_STEPS_MAX: usize = 20_000_000;
 
-/// How partitions are assigned.
+/// A server-side partition assignment strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// In ranges.
+    /// Assigns each member a contiguous range of each topic's partitions.
     Range,
-    /// Evenly.
+    /// Spreads all partitions evenly over the members.
     Uniform,
 }
 
 impl Assignor {
-    /// The assignor of groups whose members want none.
+    /// The assignor that is used if no member requests one.
     pub const DEFAULT: Self = Self::Uniform;
-    /// All names, as an error lists them.
+    /// The names of all assignors, formatted for error messages.
     pub const NAMES: &str = "uniform, range";
 
-    /// The name that clients know.
+    /// Returns the name by which clients request this assignor.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -39,14 +39,15 @@ impl Assignor {
         }
     }
 
-    /// The assignor of that name.
+    /// Returns the assignor with the given name.
     #[must_use]
     pub fn by_name(name: &str) -> Option<Self> {
         [Self::Range, Self::Uniform].into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// Assigns the partitions of all topics. Returns each reader's assignment, in their order, and roughly how many
-    /// steps that took. `counts` has the number of partitions of each topic that exists.
+    /// Computes an assignment for each member in `readers`. `counts` holds the partition count of each existing topic.
+    ///
+    /// Returns the assignments in the order of `readers`, and the approximate number of steps that the computation took.
     #[must_use]
     pub fn assign(self, readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> (Vec<Partitions>, usize) {
         let partitions = counts.values().map(|count| usize::try_from(*count).unwrap_or(0)).sum::<usize>();
@@ -60,23 +61,24 @@ impl Assignor {
     }
 }
 
-/// A member, as the assignors see it.
+/// The information about a member that the assignors need.
 #[derive(Clone, Copy, Debug)]
 pub struct Subscriber<'a> {
-    /// Its id.
+    /// The member ID.
     pub id: &'a Text,
-    /// The id of a static member.
+    /// The group instance ID, for a static member.
     pub instance_id: Option<&'a Text>,
-    /// The topics that it subscribes to.
+    /// The topics that the member subscribes to.
     pub topics: &'a BTreeSet<TopicId>,
-    /// Its last target assignment.
+    /// The member's previous target assignment.
     pub has: Option<&'a Partitions>,
 }
 
 fn range(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> Vec<Partitions> {
     let mut order: Vec<usize> = (0..readers.len()).collect();
-    // Static members first: their ids survive restarts of their clients.
+    // Order static members first and by instance ID, which is stable across client restarts.
     order.sort_by_key(|at| (readers[*at].instance_id.is_none(), readers[*at].instance_id, readers[*at].id));
+
     let mut shares = vec![Partitions::new(); readers.len()];
     for (topic, count) in counts {
         let of_topic: Vec<usize> = order.iter().copied().filter(|at| readers[*at].topics.contains(topic)).collect();
@@ -84,7 +86,7 @@ fn range(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> Vec<Par
         if among == 0 {
             continue;
         }
-        let mut left = 0..*counts.get(topic).expect("it is one of them");
+        let mut left = 0..*counts.get(topic).expect("the topic is in `counts`");
         for (place, at) in of_topic.into_iter().enumerate() {
             let size = count / among + usize::from(place < count % among);
             let share: BTreeSet<i32> = left.by_ref().take(size).collect();
@@ -96,12 +98,12 @@ fn range(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> Vec<Par
     shares
 }
 
-/// Assignments that are being computed.
+/// The working state of the uniform assignor.
 struct Shares<'a> {
     readers: &'a [Subscriber<'a>],
     of: Vec<Partitions>,
     sizes: Vec<usize>,
-    /// Partitions that no member has.
+    /// The unassigned partitions.
     free: Vec<(TopicId, i32)>,
 }
 
@@ -114,6 +116,7 @@ fn uniform(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> (Vec<
         shares.level();
         return (shares.of, 0);
     }
+
     let mut readers_of: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (at, reader) in readers.iter().enumerate() {
         reader.topics.iter().for_each(|topic| readers_of.entry(*topic).or_default().push(at));
@@ -125,7 +128,7 @@ fn uniform(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> (Vec<
 }
 
 impl<'a> Shares<'a> {
-    /// Begins with what members have and still subscribe to.
+    /// Starts from the previous assignments, keeping the partitions that still exist and whose topic the member still subscribes to.
     fn kept(readers: &'a [Subscriber<'a>], counts: &BTreeMap<TopicId, i32>) -> Self {
         let mut taken: BTreeSet<(TopicId, i32)> = BTreeSet::new();
         let mut of = Vec::with_capacity(readers.len());
@@ -141,6 +144,7 @@ impl<'a> Shares<'a> {
             }
             of.push(share);
         }
+
         let read: BTreeSet<TopicId> = distinct(readers).into_iter().flatten().copied().collect();
         let all = counts.iter().filter(|(topic, _)| read.contains(topic));
         let all = all.flat_map(|(topic, count)| (0..*count).map(|partition| (*topic, partition)));
@@ -149,12 +153,12 @@ impl<'a> Shares<'a> {
         Self { readers, of, sizes, free }
     }
 
-    /// Gives all members equally many partitions. All must have the same subscription.
+    /// Equalizes the members' partition counts. Requires that all members have the same subscription.
     fn level(&mut self) {
         let members = self.readers.len();
         let total = self.free.len() + self.sizes.iter().sum::<usize>();
         let (each, mut extra) = (total / members, total % members);
-        // Partitions left over go first to members that have more than the others: fewer move then.
+        // Give the remainder to members that are already above the even share, so that fewer partitions move.
         let mut most = vec![each; members];
         let rich = (0..members).filter(|at| self.sizes[*at] > each).collect::<Vec<_>>();
         let poor = (0..members).filter(|at| self.sizes[*at] <= each).collect::<Vec<_>>();
@@ -164,12 +168,14 @@ impl<'a> Shares<'a> {
                 extra -= 1;
             }
         }
+
         for (at, most) in most.iter().enumerate() {
             while self.sizes[at] > *most {
-                let last = self.take_last(at).expect("it has some");
+                let last = self.take_last(at).expect("the member has at least one partition");
                 self.free.push(last);
             }
         }
+
         self.free.sort_unstable_by_key(|partition| Reverse(*partition));
         for (at, most) in most.iter().enumerate() {
             while self.sizes[at] < *most {
@@ -179,8 +185,7 @@ impl<'a> Shares<'a> {
         }
     }
 
-    /// Gives each free partition to the subscriber with the fewest; those with few subscribers first. Returns the
-    /// number of steps.
+    /// Assigns each unassigned partition to its least loaded subscriber, starting with the topics that have the fewest subscribers. Returns the number of steps taken.
     fn hand_out(&mut self, readers_of: &BTreeMap<TopicId, Vec<usize>>) -> usize {
         let mut free = std::mem::take(&mut self.free);
         free.sort_by_key(|(topic, partition)| (readers_of[topic].len(), *topic, *partition));
@@ -189,13 +194,12 @@ impl<'a> Shares<'a> {
             let readers = &readers_of[&partition.0];
             steps += readers.len();
             let least = readers.iter().copied().min_by_key(|at| (self.sizes[*at], *at));
-            self.give(least.expect("a member reads it"), partition);
+            self.give(least.expect("the topic has a subscriber"), partition);
         }
         steps
     }
 
-    /// Moves partitions to members with fewer, while that makes them more even and takes not too long. Returns the
-    /// number of steps.
+    /// Moves partitions to less loaded members until the balance stops improving or the work limit is reached. Returns the number of steps taken.
     fn balance(&mut self, readers_of: &BTreeMap<TopicId, Vec<usize>>) -> usize {
         let mut steps = 0;
         loop {
@@ -243,7 +247,7 @@ impl<'a> Shares<'a> {
     }
 }
 
-/// The readers' subscriptions. Neighbours that share one in memory count once.
+/// Returns the members' subscriptions, skipping consecutive members that share the same set in memory.
 fn distinct<'a>(readers: &[Subscriber<'a>]) -> Vec<&'a BTreeSet<TopicId>> {
     let mut sets: Vec<&BTreeSet<TopicId>> = readers.iter().map(|reader| reader.topics).collect();
     sets.dedup_by(|a, b| std::ptr::eq(*a, *b));
@@ -266,7 +270,7 @@ mod tests {
     }
 
     impl World {
-        /// Makes a member for each subscription.
+        /// Creates one member for each subscription.
         fn new(reads: &[&[u8]], counts: &[(u8, i32)]) -> Self {
             Self {
                 ids: (0..reads.len()).map(|at| format!("m{at:03}").into()).collect(),
@@ -276,7 +280,7 @@ mod tests {
             }
         }
 
-        /// Assigns, checks the invariants, and keeps the result. Returns how many partitions moved.
+        /// Runs the assignor, checks its invariants and stores the result. Returns the number of partitions that moved.
         fn assign(&mut self, assignor: Assignor) -> usize {
             let reader = |at: usize| Subscriber {
                 id: &self.ids[at],
@@ -289,7 +293,7 @@ mod tests {
             let mut given: BTreeMap<(TopicId, i32), usize> = BTreeMap::new();
             for (at, share) in shares.iter().enumerate() {
                 for (topic, partitions) in share {
-                    assert!(self.topics[at].contains(topic), "member {at} does not read {topic}");
+                    assert!(self.topics[at].contains(topic), "member {at} does not subscribe to {topic}");
                     for partition in partitions {
                         assert!((0..self.counts[topic]).contains(partition));
                         assert_eq!(given.insert((*topic, *partition), at), None, "dual-owner");
@@ -356,7 +360,7 @@ mod tests {
         world.join(&[1]);
         world.assign(Assignor::Uniform);
         assert!(world.sizes().iter().all(|size| (1..=2).contains(size)), "{:?}", world.sizes());
-        // The only subscriber of a topic gets all of it.
+        // The only subscriber of a topic gets all of its partitions.
         let mut world = World::new(&[&[1], &[1, 2]], &[(1, 2), (2, 9)]);
         world.assign(Assignor::Uniform);
         assert_eq!(world.sizes(), [2, 9]);

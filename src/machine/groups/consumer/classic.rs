@@ -1,6 +1,6 @@
-//! Members of the classic protocol in a group of the consumer protocol, during online migration (KIP-848).
+//! Supports classic protocol members in a consumer protocol group during online migration (KIP-848).
 //!
-//! They send the same requests as ever. Their generation is their member epoch. None leads: the coordinator assigns.
+//! These members keep sending JoinGroup, SyncGroup and Heartbeat, with the member epoch serving as the generation. The group has no leader, because the coordinator computes the assignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use crate::protocol::value::Text;
 
-/// The longest member id in bytes. A coordinator gives out none that is longer.
+/// The maximum length of a member ID, in bytes. The coordinator never issues a longer ID.
 const MEMBER_ID_BYTES_MAX: usize = 512;
 
-/// Partitions by topic id instead of name. Those that do not exist any more are left out.
+/// Converts partitions keyed by topic name into partitions keyed by topic ID, omitting partitions that no longer exist.
 pub(super) fn by_id(told: &[TopicPartitions], topics: &dyn Topics) -> Partitions {
     let mut partitions = Partitions::new();
     for told in told {
@@ -33,7 +33,7 @@ pub(super) fn by_id(told: &[TopicPartitions], topics: &dyn Topics) -> Partitions
     partitions
 }
 
-/// An assignment as members of the classic protocol get it.
+/// Converts an assignment into the classic protocol's format, which uses topic names.
 pub(super) fn by_name(given: &AssignedPartitions, topics: &dyn Topics) -> Assignment {
     let of = |(topic, partitions): (&crate::ids::TopicId, &BTreeMap<i32, i32>)| {
         Some(TopicPartitions { topic: topics.name(*topic)?, partitions: partitions.keys().copied().collect() })
@@ -41,21 +41,21 @@ pub(super) fn by_name(given: &AssignedPartitions, topics: &dyn Topics) -> Assign
     Assignment { topics: given.iter().filter_map(of).collect(), user_data: None }
 }
 
-/// The protocol that a classic member prefers, and that is named in its answers.
+/// Returns a classic member's preferred protocol, which is the protocol named in responses to that member.
 fn first_protocol(says: &MemberValue) -> Option<&ClassicProtocol> {
     says.classic.as_ref()?.protocols.first()
 }
 
-/// The version of a member's subscription, which its assignment has, too.
+/// Returns the version of a classic member's subscription. The member's assignment is encoded in the same version.
 fn version_of(says: &MemberValue) -> i16 {
     first_protocol(says).and_then(|first| consumer_protocol::version_of(&first.metadata).ok()).unwrap_or(0)
 }
 
 impl Group {
-    /// Answers JoinGroup at once, with the member's epoch. The member asks for its assignment next.
+    /// Handles JoinGroup from a classic member. Responds immediately with the member epoch, after which the member fetches its assignment with SyncGroup.
     ///
     /// # Errors
-    /// Why it may not join. Nothing is changed then.
+    /// Returns the error code with which the join is rejected. The group is unchanged in that case.
     pub fn join(
         &mut self,
         now: Now,
@@ -70,12 +70,14 @@ impl Group {
         if join.must_know_id && is_unknown && join.instance_id.is_none() {
             return Ok(JoinGroupResponse { member_id: id, ..join.refused(ErrorCode::MEMBER_ID_REQUIRED) });
         }
+
         let is_new = self.ensure_member(&id, join.instance_id.as_ref(), out);
         let reads_others = self.describe_member(now, &id, says, None, is_new, topics, out);
         self.refresh_topics(now, reads_others, topics, out);
         self.compute_target_if_due(now, topics, out);
         let owned = by_id(&subscription.owned, topics);
         self.reconcile(now, &id, reads_others, Some(&owned), topics, out);
+
         let member = &self.members[&id];
         let (session_ms, rebalance_ms) = (session_ms(member), member.rebalance_timeout_ms());
         let response = JoinGroupResponse {
@@ -110,6 +112,7 @@ impl Group {
         if join.instance_id.is_some() && !join.member_id.is_empty() {
             self.known(id, join.instance_id.as_ref()).map_err(|refusal| refusal.code)?;
         }
+
         let first = join.protocols.first().ok_or(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)?;
         let subscription = Subscription::decode(first.1.clone()).map_err(|_| ErrorCode::INCONSISTENT_GROUP_PROTOCOL)?;
         let before = self.members.get(id).map(|member| &member.metadata);
@@ -120,7 +123,7 @@ impl Group {
             client_host: join.client_host.clone(),
             topics: sorted(&subscription.topics.iter().map(Text::detached).collect::<Vec<_>>()),
             regex: None,
-            // Version 0 of JoinGroup has none: the session timeout counts.
+            // JoinGroup version 0 has no rebalance timeout, so use the session timeout.
             rebalance_timeout_ms: match join.rebalance_timeout_ms {
                 ms if ms < 0 => join.session_timeout_ms,
                 ms => ms,
@@ -132,7 +135,7 @@ impl Group {
         Ok((says, subscription))
     }
 
-    /// Whether the member supports a protocol that all classic members support.
+    /// Returns whether the joining member supports a protocol that all other classic members also support.
     fn shares_protocol(&self, id: &Text, join: &JoinRequest) -> bool {
         let others = || self.members.iter().filter(|(other, _)| *other != id).map(|(_, member)| &member.metadata);
         let knows = |says: &MemberValue, name: &Text| match &says.classic {
@@ -142,10 +145,10 @@ impl Group {
         join.protocol_type == CONSUMER && join.protocols.iter().any(|(name, _)| others().all(|says| knows(says, name)))
     }
 
-    /// Answers SyncGroup with the member's assignment.
+    /// Handles SyncGroup from a classic member by returning its assignment.
     ///
     /// # Errors
-    /// Why it gets none.
+    /// Returns an error code if the member is invalid, expects a different protocol or must rejoin.
     pub fn sync(&mut self, now: Now, sync: &SyncRequest, topics: &dyn Topics) -> Result<SyncGroupResponse, ErrorCode> {
         let member = self.classic_member(&sync.member)?;
         let differs = |told: &Option<Text>, ours: Option<&str>| told.is_some() && told.as_deref() != ours;
@@ -153,11 +156,13 @@ impl Group {
         if differs(&sync.protocol_type, Some(CONSUMER)) || differs(&sync.protocol_name, name) {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
+
         let id = sync.member.member_id.clone();
         if self.epoch > member.current.epoch && member.current.state != State::Revoking {
             self.has_to_rejoin(now, &id);
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
+
         let share = by_name(&member.current.assigned, topics).encode(version_of(&member.metadata));
         let session_ms = session_ms(member);
         self.set_timers(&id, |timers| {
@@ -172,15 +177,17 @@ impl Group {
         })
     }
 
-    /// Answers Heartbeat: whether the member has to join again.
+    /// Handles Heartbeat from a classic member. Returns `REBALANCE_IN_PROGRESS` if the member must rejoin.
     pub fn classic_heartbeat(&mut self, now: Now, of: &MemberIdentity) -> ErrorCode {
         let member = match self.classic_member(of) {
             Ok(member) => member,
             Err(code) => return code,
         };
+
         let standing = &member.current;
         let waits_in_vain = standing.state == State::Waiting && !self.waits_for_others(&of.member_id);
         let joins = standing.epoch < self.epoch || standing.state == State::Revoking || waits_in_vain;
+
         let session_ms = session_ms(member);
         self.set_timers(&of.member_id, |timers| timers.session = Some(now.moment.after(session_ms)));
         if joins {
@@ -189,7 +196,7 @@ impl Group {
         if joins { ErrorCode::REBALANCE_IN_PROGRESS } else { ErrorCode::NONE }
     }
 
-    /// Removes the members of a LeaveGroup, given by member id and instance id. Returns a code for each.
+    /// Handles LeaveGroup for the given (member ID, instance ID) pairs. Returns an error code for each pair.
     pub fn classic_leave(
         &mut self,
         now: Now,
@@ -222,7 +229,7 @@ impl Group {
         if member.current.epoch == of.generation { Ok(member) } else { Err(ErrorCode::ILLEGAL_GENERATION) }
     }
 
-    /// Whether other members still have partitions of a member's target.
+    /// Returns whether other members still own partitions in this member's target assignment.
     fn waits_for_others(&self, id: &Text) -> bool {
         let given = &self.members[id].current.assigned;
         let has = |topic, partition: &i32| {

@@ -1,4 +1,4 @@
-//! Tests of the consumer protocol, as members see it.
+//! Tests the consumer protocol from the members' point of view.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ fn the_first_member_has_everything_at_once() {
     assert_eq!(a.numbers(), [0, 1, 2]);
     assert_eq!(kit.described().group_state, "Stable");
     let again = kit.told(Heartbeat { owned: None, ..a.beat() });
-    assert_eq!((again.member_epoch, again.assignment), (2, None), "nothing has changed, nothing is told");
+    assert_eq!((again.member_epoch, again.assignment), (2, None), "an unchanged assignment is not resent");
 }
 
 #[test]
@@ -31,13 +31,13 @@ fn a_partition_changes_hands_when_it_was_given_up() {
     let (mut a, mut b) = (client("a"), client("b"));
     kit.beat(&mut a);
     let told = kit.told(b.beat());
-    assert_eq!(told.heartbeat_interval_ms, 502, "it waits, and asks again soon");
+    assert_eq!(told.heartbeat_interval_ms, 502, "a waiting member gets a short heartbeat interval");
     b.take(&told);
-    assert_eq!((b.numbers(), b.epoch), (vec![], 3), "all is in use");
+    assert_eq!((b.numbers(), b.epoch), (vec![], 3), "all partitions are still owned by `a`");
     let before = a.clone();
     assert!(kit.beat(&mut a));
-    assert_eq!((a.numbers().len(), a.epoch), (2, 2), "it has to give up half, at its old epoch");
-    assert!(!kit.beat(&mut b), "no member has said that it has given up");
+    assert_eq!((a.numbers().len(), a.epoch), (2, 2), "`a` must revoke half of its partitions at its old epoch");
+    assert!(!kit.beat(&mut b), "`a` has not acknowledged the revocation");
     let still = kit.told(Heartbeat { owned: Some(before.has), ..a.beat() });
     assert_eq!((still.member_epoch, still.assignment), (2, None));
     assert!(!kit.beat(&mut b));
@@ -66,7 +66,7 @@ fn whoever_takes_over_knows_where_everybody_is() {
     let epoch = kit.described().group_epoch;
     kit.take_over();
     kit.settle(&mut [&mut a, &mut b, &mut c]);
-    assert_eq!(kit.described().group_epoch, epoch, "no rebalance for that alone");
+    assert_eq!(kit.described().group_epoch, epoch, "a failover causes no rebalance");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn who_is_silent_is_out_and_who_does_not_give_up_too() {
     assert_eq!(kit.told(a.beat()).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
     kit.settle(&mut [&mut b]);
     assert_eq!(b.numbers(), [0, 1]);
-    // `b` sends heartbeats, but keeps what it should give up.
+    // `b` keeps sending heartbeats but never revokes its partitions.
     a = client("a");
     kit.beat(&mut a);
     let all = b.has.clone();
@@ -113,7 +113,7 @@ fn a_lost_answer_does_no_harm_and_a_wrong_epoch_is_fenced() {
     kit.beat(&mut a);
     let old = a.clone();
     kit.settle(&mut [&mut a, &mut b]);
-    // With the epoch before, and only partitions that it still has.
+    // The previous epoch is accepted if the member reports only partitions that are still assigned to it.
     assert_eq!(kit.told(old.beat()).error_code, ErrorCode::NONE);
     let all = Partitions::from([(*a.has.keys().next().unwrap(), BTreeSet::from([0, 1]))]);
     assert_eq!(kit.told(Heartbeat { owned: Some(all), ..old.beat() }).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
@@ -131,9 +131,9 @@ fn a_fenced_member_joins_again_at_once() {
     let (epoch, had) = (a.epoch, a.numbers());
     a = client("a");
     kit.beat(&mut a);
-    assert_eq!((a.epoch, a.numbers()), (epoch, had), "nothing has changed for the others");
+    assert_eq!((a.epoch, a.numbers()), (epoch, had), "the member gets its epoch and assignment back");
     assert_eq!(kit.described().group_state, "Stable");
-    // `a` has to give up half of its partitions. It joins anew, so it has none, and `b` gets its half.
+    // `a` rejoins while it must revoke half of its partitions. A joining member owns nothing, so `b` gets that half immediately.
     a = client("a");
     kit.leave(&b, -1);
     kit.leave(&c, -1);
@@ -174,10 +174,10 @@ fn a_static_member_comes_back_to_what_it_had() {
     kit.settle(&mut [&mut a, &mut b]);
     let (epoch, had) = (kit.described().group_epoch, a.has.clone());
     let mut new = Client { id: "a2", epoch: 0, has: Partitions::new(), ..a.clone() };
-    assert_eq!(kit.told(new.beat()).error_code, ErrorCode::UNRELEASED_INSTANCE_ID, "the old one has not left");
+    assert_eq!(kit.told(new.beat()).error_code, ErrorCode::UNRELEASED_INSTANCE_ID, "the old member has not left");
     assert_eq!(kit.leave(&a, -2), ErrorCode::NONE);
     assert_eq!(kit.told(a.beat()).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
-    assert!(!kit.beat(&mut b), "no other member takes what it had");
+    assert!(!kit.beat(&mut b), "the static member's partitions are not reassigned");
     kit.take_over();
     assert!(kit.beat(&mut new));
     assert_eq!((&new.has, kit.described().group_epoch), (&had, epoch), "no rebalance");
@@ -187,14 +187,14 @@ fn a_static_member_comes_back_to_what_it_had() {
         ErrorCode::UNKNOWN_MEMBER_ID
     );
     kit.settle(&mut [&mut new, &mut b]);
-    // The same client comes back under its old id.
+    // The same client rejoins with its old member ID.
     assert_eq!(kit.leave(&new, -2), ErrorCode::NONE);
     let mut same = Client { epoch: 0, has: Partitions::new(), ..new.clone() };
-    assert_eq!(kit.told(same.beat()).error_code, ErrorCode::NONE, "the answer is lost");
+    assert_eq!(kit.told(same.beat()).error_code, ErrorCode::NONE, "the first attempt succeeds");
     assert!(kit.beat(&mut same));
     assert_eq!((&same.has, kit.described().group_epoch), (&had, epoch), "no rebalance");
     new = same;
-    // A member cannot take the instance id of another.
+    // An existing member cannot take over another member's instance ID.
     assert_eq!(kit.leave(&new, -2), ErrorCode::NONE);
     let taken = kit.told(Heartbeat {
         epoch: 0,
@@ -207,7 +207,7 @@ fn a_static_member_comes_back_to_what_it_had() {
     assert_eq!(taken.error_code, ErrorCode::UNRELEASED_INSTANCE_ID);
     new = Client { epoch: 0, has: Partitions::new(), ..new };
     kit.settle(&mut [&mut new, &mut b]);
-    // A static member that does not come back is removed in the end.
+    // A static member that does not rejoin is removed when its session expires.
     assert_eq!(kit.leave(&new, -2), ErrorCode::NONE);
     kit.pass(SESSION_MS / 2);
     kit.beat(&mut b);
@@ -239,7 +239,7 @@ fn topics_that_come_grow_and_go_are_shared_out() {
     kit.pass(2_000);
     kit.settle(&mut [&mut a, &mut b]);
     assert_eq!(kit.described().group_epoch, epoch);
-    // New subscriptions.
+    // Both members change their subscriptions.
     let told = kit.told(Heartbeat { topics: Some(texts(&["other"])), ..a.beat() });
     a.take(&told);
     kit.settle(&mut [&mut a, &mut b]);
@@ -263,7 +263,7 @@ fn an_expression_matches_only_what_its_member_may_see_and_follows_its_rights() {
     kit.pass(2_000);
     kit.settle(&mut [&mut b, &mut a]);
     assert_eq!(kit.described().group_epoch, epoch);
-    assert_eq!((a.numbers().len(), b.numbers().len()), (1, 2), "a new coordinator goes by the rights, too");
+    assert_eq!((a.numbers().len(), b.numbers().len()), (1, 2), "a new coordinator also applies the ACLs");
     for (hidden, count) in [(&[("a", "secret"), ("a", "open")][..], 0), (&[("a", "secret")], 1)] {
         kit.topics.hide(hidden);
         kit.pass(2_000);
@@ -291,7 +291,7 @@ fn a_topic_that_comes_is_matched_alone_however_many_there_are() {
     kit.pass(2_000);
     kit.settle(&mut [&mut a]);
     assert_eq!((kit.described().group_epoch, kit.topics.take_listed()), (epoch, 2));
-    // Nothing tells any more what has changed.
+    // Without a change history, the regex must be matched against all topics.
     kit.topics.delete("orders-0");
     kit.topics.set("orders-0-again", 1);
     kit.topics.forget_changes();
@@ -318,11 +318,11 @@ fn the_topics_of_an_expression_are_not_stored_again_for_each_that_comes() {
         times += usize::from(stored != now);
         stored = now;
     }
-    assert_eq!(times, 1, "in ten minutes");
+    assert_eq!(times, 1, "the regex record is rewritten once in ten minutes");
     let epoch = kit.described().group_epoch;
     kit.take_over();
     kit.settle(&mut [&mut a]);
-    assert_eq!((kit.described().group_epoch, a.has.len()), (epoch, COMING + 1), "a new leader finds the others itself");
+    assert_eq!((kit.described().group_epoch, a.has.len()), (epoch, COMING + 1), "a failover loses no topics");
 }
 
 #[test]
@@ -388,9 +388,9 @@ fn offsets_are_taken_of_what_the_member_had_at_its_epoch() {
     kit.settle(&mut [&mut a, &mut b]);
     let (mine, others) = (a.numbers()[0], b.numbers()[0]);
     assert_eq!(a.epoch, 3);
-    assert_eq!(kit.commit("a", 2, mine), ErrorCode::NONE, "its own ever since");
+    assert_eq!(kit.commit("a", 2, mine), ErrorCode::NONE, "`a` has owned the partition since epoch 2");
     assert_eq!(kit.commit("a", 2, others), ErrorCode::STALE_MEMBER_EPOCH, "zombie-commit");
-    assert_eq!(kit.commit("b", 2, others), ErrorCode::STALE_MEMBER_EPOCH, "not at that epoch");
+    assert_eq!(kit.commit("b", 2, others), ErrorCode::STALE_MEMBER_EPOCH, "`b` did not own it at epoch 2");
     let fetch = |kit: &Kit, member: Option<&str>, epoch| {
         let reader = OffsetReader { member_id: member.map(Text::from), epoch };
         kit.shard.fetch(&group(), &reader, None, &kit.committed).map(|found| found.is_empty())
@@ -410,7 +410,7 @@ fn what_another_had_meanwhile_is_not_committed_as_of_before() {
     kit.settle(&mut [&mut a]);
     kit.settle(&mut [&mut a, &mut b]);
     let old_epoch = a.epoch;
-    // `other` takes the place of `a`. At a later epoch, `a` takes it back.
+    // `other` replaces `a` as the static member. At a later epoch, `a` replaces `other` again.
     assert_eq!(kit.leave(&a, -2), ErrorCode::NONE);
     let mut other = Client { id: "other", epoch: 0, has: Partitions::new(), ..a.clone() };
     let mut c = client("c");
@@ -440,14 +440,14 @@ fn a_classic_group_migrates_member_by_member_and_back() {
     let joined = kit.join("", &[]);
     let id = joined.member_id.clone();
     assert_eq!(kit.sync(&joined, &[(&id, &[0, 1, 2, 3])]), Ok(vec![0, 1, 2, 3]));
-    // The first member of the new protocol joins. The classic one has to join again, and goes on meanwhile.
+    // The first consumer protocol member joins. The classic member must rejoin, but can still commit offsets until then.
     let mut new = client("new");
     kit.beat(&mut new);
     assert_eq!(new.numbers(), [0; 0]);
     assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS);
     assert_eq!(kit.commit(&id, joined.generation_id, 0), ErrorCode::NONE);
     kit.take_over();
-    // A cooperative member reports its partitions, gives up those that it may not keep, and joins once more.
+    // A cooperative member reports its owned partitions, revokes those that it may not keep, and rejoins.
     let joined = kit.join(&id, &[0, 1, 2, 3]);
     let keeps = kit.sync(&joined, &[]).unwrap();
     assert_eq!(keeps.len(), 2);
@@ -460,10 +460,10 @@ fn a_classic_group_migrates_member_by_member_and_back() {
     assert!(new.numbers().iter().all(|partition| !keeps.contains(partition)), "dual-owner");
     assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::NONE);
     assert_eq!(kit.described().members.iter().map(|it| it.member_type).collect::<Vec<_>>(), [0, 1]);
-    // The last member of the new protocol leaves: the group is a classic one again.
+    // The last consumer protocol member leaves, so the group is downgraded to a classic group.
     assert_eq!(kit.leave(&new, -1), ErrorCode::NONE);
     assert_eq!(kit.described().error_code, ErrorCode::GROUP_ID_NOT_FOUND);
-    assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS, "it is of the present generation");
+    assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS, "the generation is still valid");
     assert_eq!(kit.commit(&id, joined.generation_id, 0), ErrorCode::NONE);
     kit.take_over();
     let joined = kit.join(&id, &keeps);
@@ -478,7 +478,7 @@ fn a_static_member_whose_place_is_taken_is_told_so_when_it_commits() {
     let old = MemberIdentity { instance_id: Some("i".into()), ..of(&kit.join_as("", Some("i"), &[])) };
     let taken = kit.join_as("", Some("i"), &[]);
     assert_eq!(taken.error_code, ErrorCode::NONE);
-    // Two clients run as one static member. If `old` heard that it is unknown, both would take the place back for ever.
+    // Two clients share one instance ID. If `old` got UNKNOWN_MEMBER_ID, it would rejoin and the two would keep replacing each other.
     assert_eq!(kit.commit_as(old.clone(), 0), ErrorCode::FENCED_INSTANCE_ID);
     assert_eq!(kit.commit_as(MemberIdentity { instance_id: None, ..old.clone() }, 0), ErrorCode::UNKNOWN_MEMBER_ID);
     let other = MemberIdentity { instance_id: Some("j".into()), ..old };
@@ -495,7 +495,7 @@ fn members_of_the_old_protocol_that_do_not_come_along_are_out() {
     kit.sync(&joined, &[(&id, &[0, 1])]).unwrap();
     let mut new = client("new");
     kit.beat(&mut new);
-    // The member sends heartbeats but does not join again.
+    // The classic member keeps sending heartbeats but does not rejoin.
     for _ in 0..REBALANCE_MS / 5_000 {
         assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS);
         kit.beat(&mut new);
@@ -512,7 +512,7 @@ fn what_a_cooperative_member_has_still_to_give_up_is_nobody_elses_in_a_migration
     let joined = kit.join("", &[]);
     let id = joined.member_id.clone();
     kit.sync(&joined, &[(&id, &[0, 1, 2, 3])]).unwrap();
-    // The member joins with all its partitions, and is told to keep half. It has not heard of that yet.
+    // The member rejoins while owning all partitions and is assigned half of them. It has not revoked the other half yet.
     let joined = kit.join(&id, &[0, 1, 2, 3]);
     kit.sync(&joined, &[(&id, &[0, 1])]).unwrap();
     let mut new = client("new");
@@ -542,14 +542,14 @@ fn what_is_left_of_a_group_does_not_bind_those_who_come() {
     kit.settle(&mut [&mut a]);
     kit.leave(&a, -1);
     let joined = kit.join("", &[]);
-    assert_eq!((joined.error_code, &joined.leader), (ErrorCode::NONE, &joined.member_id), "a classic group now");
+    assert_eq!((joined.error_code, &joined.leader), (ErrorCode::NONE, &joined.member_id), "the group is classic");
     let id = joined.member_id.clone();
     kit.sync(&joined, &[(&id, &[0, 1])]).unwrap();
     assert!(kit.shard.describe(&group()).is_some());
     kit.pass(10_000);
     a.epoch = 0;
     kit.settle(&mut [&mut a]);
-    assert_eq!(a.numbers(), [0, 1], "and one of the consumer protocol again");
+    assert_eq!(a.numbers(), [0, 1], "the group uses the consumer protocol again");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What ConsumerGroupDescribe says of a group of the consumer protocol.
+//! Builds the ConsumerGroupDescribe response for a consumer protocol group.
 
 use std::collections::BTreeMap;
 
@@ -44,6 +44,7 @@ impl Group {
                 member_type: if member.is_classic() { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
             }
         };
+
         DescribedGroup {
             group_id: self.id.clone(),
             group_state: Text::from_static(self.state().name()),

@@ -1,4 +1,4 @@
-//! The state of a group of the consumer protocol: its members, their expiry, and what is stored of it.
+//! The state of a consumer protocol group, including its members, their timeouts and persistence.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,21 +18,21 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::primitive::DecodeError;
 use crate::protocol::value::Text;
 
-/// The state of a group.
+/// The state of a consumer protocol group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It has no members.
+    /// The group has no members.
     Empty,
-    /// The target assignment is of an older epoch.
+    /// The target assignment for the current group epoch has not been computed yet.
     Assigning,
-    /// Some members have not reached the target yet.
+    /// Some members have not reached their target assignment yet.
     Reconciling,
     /// Every member has its target assignment.
     Stable,
 }
 
 impl State {
-    /// The name that clients know.
+    /// Returns the state name that is reported to clients.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -44,12 +44,12 @@ impl State {
     }
 }
 
-/// Why a request is refused, as the client is told.
+/// The error code and message with which a consumer group request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The error.
+    /// The Kafka error code.
     pub code: ErrorCode,
-    /// The error in words.
+    /// The error message for the client.
     pub message: String,
 }
 
@@ -57,47 +57,46 @@ pub(in crate::machine::groups) fn refuse<T>(code: ErrorCode, message: impl Into<
     Err(Refusal { code, message: message.into() })
 }
 
-/// A group of the consumer protocol.
+/// A group that uses the consumer protocol (KIP-848).
 #[derive(Debug)]
 pub struct Group {
     pub(super) id: Text,
     pub(super) epoch: i32,
-    /// A digest of the subscribed topics.
+    /// A hash of the subscribed topics' metadata, used to detect changes.
     pub(super) digest: i64,
     since: Timestamp,
     pub(super) target_epoch: i32,
     pub(super) targets: BTreeMap<Text, Partitions>,
     pub(super) members: BTreeMap<Text, Member>,
-    /// The member ids of static members, by instance id.
+    /// The member IDs of static members, keyed by instance ID.
     pub(super) instances: BTreeMap<Text, Text>,
-    /// The member that has each partition, or has still to give it up.
+    /// The member that currently owns each partition, including partitions that are pending revocation.
     pub(super) owners: BTreeMap<(TopicId, i32), Text>,
-    /// How many members subscribe to each topic by name.
+    /// The number of members that subscribe to each topic by name.
     pub(super) subscribers_by_topic: BTreeMap<Text, usize>,
-    /// The members' regular expressions: how many members have each, and which topics match.
+    /// The subscribed regexes, each with its number of subscribers and its matching topics.
     pub(super) regexes: BTreeMap<Text, (usize, BTreeSet<Text>)>,
-    /// For each expression, the member with whose rights it is matched, and its client unless that may see all. This is
-    /// not stored: after a load, the first member with the expression that is heard takes the place.
+    /// For each regex, the member whose ACLs filter the matching topics, and that member's client identity (`None` if it may see all topics). This is not persisted: after a load, the first subscriber of the regex to send a heartbeat is used.
     pub(super) viewers: BTreeMap<Text, (Text, Option<Viewer>)>,
-    /// Expressions whose stored topics are out of date, and when they are stored again.
+    /// The regexes whose persisted topic list is out of date, each with the time at which the list will be rewritten.
     pub(super) stale_regexes: BTreeMap<Text, Moment>,
-    /// The state of the cluster's topics that `digest` and `regexes` are based on.
+    /// The topic metadata version that `digest` and `regexes` were computed from.
     pub(super) seen: Option<Seen>,
     /// The next deadline of each member.
     deadlines: BTreeSet<(Moment, Text)>,
-    /// No new target is computed before this: it takes time, and other requests wait meanwhile.
+    /// The earliest time at which the next target assignment may be computed. The computation is rate-limited because it blocks other requests.
     pub(super) no_target_before: Moment,
-    /// When a new target is due, if one is.
+    /// The time at which a deferred target assignment will be computed, if one is pending.
     pub(super) retarget_at: Option<Moment>,
 }
 
 impl Group {
-    /// Makes a group without members.
+    /// Creates an empty group.
     #[must_use]
     pub fn new(id: Text, now: Now) -> Self {
         Self {
             id,
-            // As in Kafka, there is a target from the beginning, and the first member begins epoch 2.
+            // As in Kafka, a new group has an empty target assignment at epoch 1, so the first member starts epoch 2.
             epoch: 1,
             digest: 0,
             since: now.wall,
@@ -117,10 +116,10 @@ impl Group {
         }
     }
 
-    /// Restores a stored part of the group. Parts may come in any order.
+    /// Restores one of the group's persisted records. Records may be restored in any order.
     ///
     /// # Errors
-    /// When the part cannot be read.
+    /// Returns an error if the record value cannot be decoded.
     pub fn restore_part(&mut self, part: Part, value: &[u8]) -> Result<(), DecodeError> {
         match part {
             Part::Epoch => {
@@ -148,11 +147,12 @@ impl Group {
         self.members.entry(id.detached()).or_insert_with(|| Member::new(MemberValue::default()))
     }
 
-    /// Completes the group after all its parts were restored. All sessions begin anew.
+    /// Rebuilds the derived state after all records have been restored. All session timeouts restart.
     pub fn finish_restore(&mut self, now: Now, session_ms: u64) {
         self.own_what_is_stored();
         let epochs = self.members.values().map(|member| member.current.epoch);
         self.epoch = epochs.fold(self.epoch.max(self.target_epoch), i32::max);
+
         for (id, member) in &mut self.members {
             self.instances.extend(member.metadata.instance_id.clone().map(|instance| (instance, id.clone())));
             for topic in &member.metadata.topics {
@@ -161,6 +161,7 @@ impl Group {
             if let Some(regex) = member.regex() {
                 self.regexes.entry(regex.clone()).or_default().0 += 1;
             }
+
             let session_ms = match &member.metadata.classic {
                 Some(classic) => u64::try_from(classic.session_timeout_ms).unwrap_or(0),
                 None => session_ms,
@@ -175,7 +176,7 @@ impl Group {
         }
     }
 
-    /// Gives each stored partition one owner: a member that may use it comes before one that has to give it up.
+    /// Rebuilds `owners` so that each restored partition has exactly one owner. A member that is assigned the partition takes precedence over one that is revoking it.
     fn own_what_is_stored(&mut self) {
         for gives_up in [false, true] {
             for (id, member) in &mut self.members {
@@ -195,7 +196,7 @@ impl Group {
         }
     }
 
-    /// Its state.
+    /// Returns the group's state.
     #[must_use]
     pub fn state(&self) -> State {
         let is_there = |member: &Member| member.current.is_reconciled_to(self.target_epoch);
@@ -210,31 +211,31 @@ impl Group {
         }
     }
 
-    /// How many members it has.
+    /// Returns the number of members.
     #[must_use]
     pub fn size(&self) -> usize {
         self.members.len()
     }
 
-    /// Since when it has been at its epoch.
+    /// Returns the time at which the current group epoch began.
     #[must_use]
     pub const fn since(&self) -> Timestamp {
         self.since
     }
 
-    /// Whether it has members, and all are of the classic protocol.
+    /// Returns whether the group is non-empty and all its members use the classic protocol.
     #[must_use]
     pub fn is_all_classic(&self) -> bool {
         !self.members.is_empty() && self.members.values().all(Member::is_classic)
     }
 
-    /// When [`Group::expire`] has something to do.
+    /// Returns the earliest deadline that [`Group::expire`] has to handle.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Moment> {
         [self.deadlines.first().map(|(at, _)| *at), self.retarget_at].into_iter().flatten().min()
     }
 
-    /// Does what was due by `heard_until`: removes members that were silent, or kept partitions, for too long.
+    /// Handles all deadlines up to `heard_until`: removes members whose session or rebalance timeout has expired, and computes a deferred target assignment.
     pub fn expire(
         &mut self,
         now: Now,
@@ -268,6 +269,7 @@ impl Group {
             self.targets.remove(id);
             self.forget_records(id, out);
         }
+
         if !ids.is_empty() {
             self.digest = self.digest_of(topics);
             self.next_epoch(now, out);
@@ -283,7 +285,7 @@ impl Group {
     }
 
     pub(super) fn next_epoch(&mut self, now: Now, out: &mut Effects) {
-        // After two thousand million changes, a group keeps its last target.
+        // The epoch saturates at `i32::MAX`, after which the group keeps its last target assignment.
         self.epoch = self.epoch.saturating_add(1);
         self.since = now.wall;
         out.records.push(self.epoch_record());
@@ -307,7 +309,7 @@ impl Group {
         record(&self.id, &Part::Current(id.clone()), &self.members[id].current.value())
     }
 
-    /// Changes a member's timers, and its deadline with them.
+    /// Modifies a member's timers and updates its entry in `deadlines`.
     pub(super) fn set_timers(&mut self, id: &Text, change: impl FnOnce(&mut Timers)) {
         let Some(member) = self.members.get_mut(id) else { return };
         let before = member.timers.first();
@@ -321,9 +323,9 @@ impl Group {
         }
     }
 
-    /// Changes what a member has, and updates `owners`.
+    /// Replaces a member's current assignment and updates `owners`.
     pub(super) fn set_current_assignment(&mut self, id: &Text, standing: CurrentAssignment) {
-        let member = self.members.get_mut(id).expect("it is one of them");
+        let member = self.members.get_mut(id).expect("the member exists");
         let before = std::mem::replace(&mut member.current, standing);
         for partition in before.held() {
             self.owners.remove(&partition);
@@ -334,7 +336,7 @@ impl Group {
         }
     }
 
-    /// Adds tombstones for the whole group.
+    /// Appends tombstones for all of the group's records to `out`.
     pub fn forget_all(&self, out: &mut Effects) {
         self.members.keys().for_each(|id| self.forget_records(id, out));
         let regexes = self.regexes.keys().map(|regex| Part::Regex(regex.clone()));
@@ -342,7 +344,7 @@ impl Group {
         out.records.extend(parts.map(|part| tombstone(&self.id, &part)));
     }
 
-    /// Adds records of the whole group.
+    /// Appends the records that persist the whole group to `out`.
     pub(super) fn remember_all(&self, now: Now, out: &mut Effects) {
         out.records.push(self.epoch_record());
         let target = TargetEpochValue { epoch: self.target_epoch, at: now.wall.0 };
@@ -352,7 +354,7 @@ impl Group {
         }
     }
 
-    /// All that a new leader must know, for tests. It matches expressions by itself.
+    /// Formats the state that must survive a coordinator failover, for tests. Regex matches are omitted because the new coordinator recomputes them.
     #[cfg(test)]
     pub(in crate::machine::groups) fn durable(&self) -> String {
         let targets = self.targets.iter().filter(|(_, target)| !target.is_empty()).collect::<Vec<_>>();
@@ -363,7 +365,7 @@ impl Group {
         format!("{:#?}", (group, members, &self.owners, &self.instances, &self.subscribers_by_topic, regexes))
     }
 
-    /// The member of this id. If the request names an instance id, it must be that member's.
+    /// Looks up a member by ID. If `instance_id` is given, it must belong to that member.
     pub(super) fn known(&self, id: &Text, instance_id: Option<&Text>) -> Result<&Member, Refusal> {
         if let Some(instance) = instance_id {
             match self.instances.get(instance) {
@@ -382,6 +384,7 @@ impl Group {
                 Some(_) => {}
             }
         }
+
         let unknown = || Refusal {
             code: ErrorCode::UNKNOWN_MEMBER_ID,
             message: format!("Member {id} is not a member of group {}.", self.id),
@@ -389,10 +392,10 @@ impl Group {
         self.members.get(id).ok_or_else(unknown)
     }
 
-    /// Checks whether a member may commit offsets of these partitions at its epoch.
+    /// Checks whether a member may commit offsets for `partitions` at the epoch given in its request.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the error code with which the commit is rejected.
     pub fn check_commit(
         &self,
         of: &MemberIdentity,
@@ -403,8 +406,7 @@ impl Group {
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
         }
-        // A static member that was replaced must be told so. If it took itself for unknown, it would take its place
-        // back.
+        // A static member that was replaced must get FENCED_INSTANCE_ID. On UNKNOWN_MEMBER_ID it would rejoin and displace its replacement.
         let is_replaced = || of.instance_id.as_ref().is_some_and(|instance| self.instances.contains_key(instance));
         let Some(member) = self.members.get(&of.member_id) else {
             let replaced = !of.member_id.is_empty() && is_replaced();
@@ -413,19 +415,20 @@ impl Group {
         if !member.is_classic() && !knows_member_epochs {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
+
         let stale = if member.is_classic() { ErrorCode::ILLEGAL_GENERATION } else { ErrorCode::STALE_MEMBER_EPOCH };
         let now = member.current.epoch;
-        // The member had the partition at that epoch, and has had it ever since (KIP-1251).
+        // An older epoch is accepted if the member has owned the partition continuously since that epoch (KIP-1251).
         let has_had =
             |(topic, partition)| member.current.epoch_of(topic, partition).is_some_and(|since| since <= epoch);
         let is_right = epoch == now || (epoch < now && partitions.into_iter().all(has_had));
         if is_right { Ok(()) } else { Err(stale) }
     }
 
-    /// Checks whether a member may read offsets at its epoch. A client that names neither may.
+    /// Checks whether a member may fetch offsets at `epoch`. A request with neither a member ID nor an epoch is always allowed.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns an error code if the member is unknown or its epoch does not match.
     pub fn check_fetch(&self, member_id: Option<&Text>, epoch: i32) -> Result<(), ErrorCode> {
         let Some(id) = member_id else {
             return if epoch < 0 { Ok(()) } else { Err(ErrorCode::UNKNOWN_MEMBER_ID) };
@@ -439,7 +442,7 @@ impl Group {
     }
 }
 
-/// The cluster's topics that were looked at last, and when.
+/// The topic metadata version that a group last checked, and the time of that check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
     pub(super) version: u64,

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: how members of the consumer protocol join, stay and leave.
+//! ConsumerGroupHeartbeat handling, through which consumer protocol members join, renew their sessions and leave.
 
 use std::collections::BTreeSet;
 
@@ -14,50 +14,50 @@ use crate::protocol::messages::ConsumerGroupHeartbeatResponse;
 use crate::protocol::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use crate::protocol::value::Text;
 
-/// The epoch of a member that joins.
+/// The member epoch that a member sends to join the group.
 const JOIN: i32 = 0;
-/// The epoch of a member that leaves.
+/// The member epoch that a member sends to leave the group.
 const LEAVE: i32 = -1;
 
-/// How often a member sends heartbeats until it reaches its target; plus a millisecond for each member of its group.
+/// The base heartbeat interval for a member that has not reached its target assignment. One millisecond is added per group member.
 const BUSY_HEARTBEAT_MS: i32 = 500;
 
 /// A ConsumerGroupHeartbeat request.
 #[derive(Clone, Debug, Default)]
 pub struct Heartbeat {
-    /// The member's id.
+    /// The member ID.
     pub member_id: Text,
-    /// Its epoch; 0 joins, -1 leaves, -2 leaves for a while.
+    /// The member epoch. 0 joins the group, -1 leaves it, and -2 is a temporary leave by a static member.
     pub epoch: i32,
-    /// The id of a static member.
+    /// The group instance ID, for a static member.
     pub instance_id: Option<Text>,
-    /// Its rack.
+    /// The member's rack.
     pub rack_id: Option<Text>,
-    /// How long it may take to give up partitions; -1: as before.
+    /// How long the member may take to revoke partitions, or -1 if unchanged.
     pub rebalance_timeout_ms: i32,
-    /// The names of its topics; `None`: as before.
+    /// The subscribed topic names, or `None` if unchanged.
     pub topics: Option<Vec<Text>>,
-    /// A regular expression for more topics; `None`: as before.
+    /// The subscribed topic regex, or `None` if unchanged.
     pub regex: Option<Text>,
-    /// The same, compiled; `None` if there is no expression.
+    /// The compiled form of `regex`, or `None` if the request has no regex.
     pub compiled: Option<regex::Regex>,
-    /// The assignor that it wants; `None`: as before.
+    /// The requested server-side assignor, or `None` if unchanged.
     pub assignor: Option<Text>,
-    /// The partitions that it has; `None`: as before.
+    /// The partitions that the member owns, or `None` if unchanged.
     pub owned: Option<Partitions>,
-    /// What its client calls itself.
+    /// The client ID.
     pub client_id: Text,
-    /// Its client's address.
+    /// The client's address.
     pub client_host: Text,
-    /// Its client, unless that may see all topics.
+    /// The client identity for ACL checks, or `None` if the client may see all topics.
     pub viewer: Option<Viewer>,
 }
 
 impl Heartbeat {
-    /// Checks what does not depend on the group. `must_have_id`: the client makes its member's id itself (version 1).
+    /// Validates the request fields that do not depend on the group's state. `must_have_id` is set from version 1 on, where the client generates its own member ID.
     ///
     /// # Errors
-    /// Why the request is invalid.
+    /// Returns the error with which the invalid request is rejected.
     pub fn check(&self, group: &str, must_have_id: bool) -> Result<(), Refusal> {
         let invalid = |message: &str| refuse(ErrorCode::INVALID_REQUEST, message);
         let is_blank = |text: &Option<Text>| text.as_ref().is_some_and(|text| text.trim().is_empty());
@@ -73,6 +73,7 @@ impl Heartbeat {
         if is_blank(&self.rack_id) {
             return invalid("RackId can't be empty.");
         }
+
         if self.epoch == JOIN {
             if self.rebalance_timeout_ms == -1 {
                 return invalid("RebalanceTimeoutMs must be provided in first request.");
@@ -90,6 +91,7 @@ impl Heartbeat {
         } else if self.epoch < STATIC_LEAVE_EPOCH {
             return invalid("MemberEpoch is invalid.");
         }
+
         match &self.assignor {
             Some(name) if Assignor::by_name(name).is_none() => refuse(
                 ErrorCode::UNSUPPORTED_ASSIGNOR,
@@ -99,25 +101,25 @@ impl Heartbeat {
         }
     }
 
-    /// Whether the member leaves, for good or for a while.
+    /// Returns whether the member is leaving, either permanently or temporarily.
     #[must_use]
     pub const fn leaves(&self) -> bool {
         self.epoch == LEAVE || self.epoch == STATIC_LEAVE_EPOCH
     }
 
-    /// Whether the member joins.
+    /// Returns whether the member is joining.
     #[must_use]
     pub const fn joins(&self) -> bool {
         self.epoch == JOIN
     }
 
-    /// Whether the member reports everything, and so gets a full answer.
+    /// Returns whether this is a full heartbeat, whose response must always include the assignment.
     const fn is_full(&self) -> bool {
         let subscribes = self.topics.is_some() || self.regex.is_some();
         self.joins() || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
     }
 
-    /// The member's metadata after this request.
+    /// Returns the member metadata that results from applying this request to `before`.
     fn updated_metadata(&self, before: &MemberValue) -> MemberValue {
         let or = |new: &Option<Text>, old: &Option<Text>| new.clone().or_else(|| old.clone());
         MemberValue {
@@ -137,13 +139,13 @@ impl Heartbeat {
     }
 }
 
-/// Each name once, in order.
+/// Returns `names` sorted and deduplicated.
 pub(super) fn sorted(names: &[Text]) -> Vec<Text> {
     let names: BTreeSet<&Text> = names.iter().collect();
     names.into_iter().cloned().collect()
 }
 
-/// The approximate size of a member's metadata.
+/// Returns the approximate size of a member's metadata in bytes.
 fn bytes_of(says: &MemberValue) -> usize {
     let some = |text: &Option<Text>| text.as_ref().map_or(0, |text| text.len());
     let classic = says.classic.iter().flat_map(|classic| &classic.protocols);
@@ -157,10 +159,10 @@ fn bytes_of(says: &MemberValue) -> usize {
 }
 
 impl Group {
-    /// Removes a member, or notes that a static one is away.
+    /// Handles a heartbeat that leaves the group. Removes the member, or marks a static member as temporarily absent.
     ///
     /// # Errors
-    /// When it is no member.
+    /// Returns an error if the sender is not a member of the group.
     pub fn leave(
         &mut self,
         now: Now,
@@ -170,6 +172,7 @@ impl Group {
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let id = beat.member_id.clone();
         self.known(&id, beat.instance_id.as_ref())?;
+
         if beat.epoch == STATIC_LEAVE_EPOCH {
             let member = &self.members[&id];
             let (state, revoking) = (super::member::State::Stable, AssignedPartitions::new());
@@ -185,6 +188,7 @@ impl Group {
         } else {
             self.remove(now, &BTreeSet::from([id.clone()]), topics, out);
         }
+
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(id),
             member_epoch: beat.epoch,
@@ -192,21 +196,22 @@ impl Group {
         })
     }
 
-    /// Checks a heartbeat that does not leave. Changes nothing.
+    /// Validates a joining or regular heartbeat against the group's state, without modifying the group.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// Returns the error with which the heartbeat is rejected.
     pub fn check_heartbeat(&self, beat: &Heartbeat, limits: &Limits) -> Result<(), Refusal> {
         let known = self.members.get(&beat.member_id);
         let owner = beat.instance_id.as_ref().and_then(|instance| self.instances.get(instance));
         if known.is_none() && self.members.len() >= limits.members_max {
             return self.full(limits);
         }
+
         match owner.filter(|owner| **owner != beat.member_id) {
             Some(owner) if beat.joins() => {
                 let owner_of = &self.members[owner];
                 let is_free = owner_of.is_classic() || owner_of.current.epoch == STATIC_LEAVE_EPOCH;
-                // A client that is a member already cannot take the place of another.
+                // An existing member cannot take over another member's instance ID.
                 if !is_free || known.is_some() {
                     return refuse(
                         ErrorCode::UNRELEASED_INSTANCE_ID,
@@ -218,22 +223,23 @@ impl Group {
                     );
                 }
             }
-            // A joining member has no partitions. It may be known: away, fenced, or without an answer to its last join.
+            // A joining member owns no partitions, so its epoch is not checked. It may already be known if it left temporarily, was fenced or missed its previous join response.
             _ if beat.joins() => {}
             _ => check_epoch(self.known(&beat.member_id, beat.instance_id.as_ref())?, beat)?,
         }
+
         let nothing = MemberValue::default();
         let says = beat.updated_metadata(known.map_or(&nothing, |member| &member.metadata));
         if beat.regex.as_ref().is_some_and(|regex| !regex.is_empty() && !self.has_room_for_regex(regex)) {
             return refuse(
                 ErrorCode::INVALID_REGULAR_EXPRESSION,
-                format!("Group {} has as many different regular expressions as are allowed.", self.id),
+                format!("Group {} has reached the limit for subscribed regular expressions.", self.id),
             );
         }
         self.check_bytes(&beat.member_id, &says)
     }
 
-    /// Checks that the group does not become too large with a member's new metadata.
+    /// Checks that a member's new metadata does not push the group over its size limit.
     pub(super) fn check_bytes(&self, id: &Text, says: &MemberValue) -> Result<(), Refusal> {
         if self.members.get(id).is_some_and(|member| member.metadata == *says) {
             return Ok(());
@@ -241,7 +247,7 @@ impl Group {
         let others = self.members.iter().filter(|(other, _)| *other != id);
         let bytes = others.map(|(id, member)| id.len() + bytes_of(&member.metadata)).sum::<usize>();
         if bytes + id.len() + bytes_of(says) > GROUP_BYTES_MAX {
-            let message = format!("Group {} would take more than {GROUP_BYTES_MAX} bytes.", self.id);
+            let message = format!("Group {} would exceed the maximum size of {GROUP_BYTES_MAX} bytes.", self.id);
             return refuse(ErrorCode::GROUP_MAX_SIZE_REACHED, message);
         }
         Ok(())
@@ -252,7 +258,7 @@ impl Group {
         refuse(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
     }
 
-    /// Handles a heartbeat that [`Group::check_heartbeat`] has accepted. Returns the answer.
+    /// Handles a heartbeat that [`Group::check_heartbeat`] has accepted, and returns the response.
     pub fn heartbeat(
         &mut self,
         now: Now,
@@ -269,10 +275,12 @@ impl Group {
         self.note_viewer(&id, &says, beat.viewer.as_ref());
         let expression = beat.compiled.as_ref();
         let reads_others = self.describe_member(now, &id, says, expression, is_new, topics, out);
+
         let is_shared_otherwise = assignor.is_some_and(|before| before != self.assignor());
         self.refresh_topics(now, reads_others || is_shared_otherwise, topics, out);
         self.compute_target_if_due(now, topics, out);
         let has_others = self.reconcile(now, &id, reads_others, beat.owned.as_ref(), topics, out);
+
         let session = Some(now.moment.after(limits.consumer_session_ms));
         self.set_timers(&id, |timers| *timers = Timers { session, revoke: timers.revoke, ..Timers::default() });
         let standing = &self.members[&id].current;
@@ -286,7 +294,7 @@ impl Group {
         }
     }
 
-    /// When a member has to send its next heartbeat: soon, while it waits for partitions or has to give some up.
+    /// Returns a member's heartbeat interval, which is shortened while the member is waiting for partitions or revoking them.
     fn heartbeat_ms(&self, standing: &super::member::CurrentAssignment, limits: &Limits) -> i32 {
         if standing.is_reconciled_to(self.epoch) {
             return limits.consumer_heartbeat_ms;
@@ -295,7 +303,7 @@ impl Group {
         limits.consumer_heartbeat_ms.min(BUSY_HEARTBEAT_MS.saturating_add(members))
     }
 
-    /// Adds a member if it is not known, in the place of a static one if there is one. Returns whether it is new.
+    /// Adds the member if it is unknown. A static member takes over the state of the previous member with the same instance ID. Returns `true` only if a member was added without replacing another.
     pub(super) fn ensure_member(&mut self, id: &Text, instance_id: Option<&Text>, out: &mut Effects) -> bool {
         if let Some(member) = self.members.get_mut(id) {
             if member.current.epoch == STATIC_LEAVE_EPOCH {
@@ -303,16 +311,18 @@ impl Group {
             }
             return false;
         }
+
         let before = instance_id.and_then(|instance| self.instances.get(instance)).cloned();
         let Some(before) = before else {
             self.members.insert(id.clone(), Member::new(MemberValue::default()));
             return true;
         };
+
         self.set_timers(&before, |timers| *timers = Timers::default());
-        let mut member = self.members.remove(&before).expect("an instance id leads to a member");
+        let mut member = self.members.remove(&before).expect("every instance ID maps to a member");
         self.forget_records(&before, out);
         (member.current.epoch, member.current.previous_epoch) = (0, 0);
-        // The member has these partitions from now on. An earlier member of the same id may not commit for them.
+        // Treat the inherited partitions as newly assigned, so that an earlier member with the same ID cannot commit offsets for them at an old epoch.
         member.current.has_since(self.target_epoch);
         for partition in member.current.held() {
             self.owners.insert(partition, id.clone());
@@ -320,6 +330,7 @@ impl Group {
         if let Some(target) = self.targets.remove(&before) {
             self.targets.insert(id.clone(), target);
         }
+
         self.instances.extend(instance_id.map(|instance| (instance.clone(), id.clone())));
         self.members.insert(id.clone(), member);
         out.records.extend([self.member_record(id), self.target_record(id), self.current_record(id)]);
@@ -327,7 +338,7 @@ impl Group {
     }
 
     /// Updates a member's metadata. Returns whether its subscription has changed.
-    #[allow(clippy::too_many_arguments, reason = "one place where all of it comes together")]
+    #[allow(clippy::too_many_arguments, reason = "shared by the classic and consumer protocol handlers")]
     pub(super) fn describe_member(
         &mut self,
         now: Now,
@@ -342,6 +353,7 @@ impl Group {
         if *before == says && !is_new {
             return false;
         }
+
         let before = before.clone();
         let is_regex = |regex: &Option<Text>| regex.clone().filter(|regex| !regex.is_empty());
         let reads_others = before.topics != says.topics || is_regex(&before.regex) != is_regex(&says.regex);
@@ -349,17 +361,17 @@ impl Group {
             self.forget_instance(before.instance_id.as_ref(), id);
             self.instances.extend(says.instance_id.clone().map(|instance| (instance, id.clone())));
         }
-        // Add first: an expression in both subscriptions must not be forgotten in between.
+        // Add the new subscription before removing the old one, so that a regex that is in both is not dropped in between.
         if reads_others {
             self.note_subscription(now, &says, expression, topics, out);
             self.forget_subscription(&before, out);
         }
-        self.members.get_mut(id).expect("it is one of them").metadata = says;
+        self.members.get_mut(id).expect("the member exists").metadata = says;
         out.records.push(self.member_record(id));
         reads_others
     }
 
-    /// Frees an instance id, unless another member has taken it.
+    /// Releases an instance ID, unless another member has taken it over.
     pub(super) fn forget_instance(&mut self, instance_id: Option<&Text>, owner: &Text) {
         if let Some(instance) = instance_id
             && self.instances.get(instance) == Some(owner)
@@ -369,7 +381,7 @@ impl Group {
     }
 }
 
-/// Checks that a member names its present epoch, or the one before if it has lost the answer with the new one.
+/// Checks that a heartbeat carries the member's current epoch. The previous epoch is also accepted if the member may have missed the response with the new one.
 fn check_epoch(member: &Member, beat: &Heartbeat) -> Result<(), Refusal> {
     let (told, standing) = (beat.epoch, &member.current);
     let rejoin = "The member must abandon all its partitions and rejoin.";
@@ -382,6 +394,7 @@ fn check_epoch(member: &Member, beat: &Heartbeat) -> Result<(), Refusal> {
             ),
         );
     }
+
     let was_told_before =
         || told == standing.previous_epoch && beat.owned.as_ref().is_some_and(|owned| standing.has_all(owned));
     if told < standing.epoch && !was_told_before() {
@@ -404,15 +417,15 @@ fn assignment(given: &AssignedPartitions) -> Assignment {
     Assignment { topic_partitions: given.iter().map(of).collect() }
 }
 
-/// A heartbeat, and what the coordinator needs to answer it.
+/// A heartbeat together with the context that the coordinator needs to handle it.
 #[derive(Clone, Debug)]
 pub struct PendingHeartbeat {
-    /// The request to answer.
+    /// Identifies the request so that the response can be routed back.
     pub ticket: Ticket,
-    /// The heartbeat.
+    /// The heartbeat request.
     pub heartbeat: Heartbeat,
-    /// Whether the client makes its member's id itself (version 1).
+    /// Whether the client must generate its own member ID (version 1 and later).
     pub must_have_id: bool,
-    /// An unused id, in case the member has none.
+    /// A freshly generated member ID to assign if the member has none.
     pub new_id: Text,
 }

@@ -1,7 +1,6 @@
-//! A member of a group of the consumer protocol, and how it moves from its current to its target assignment.
+//! A member of a consumer protocol group, and the reconciliation of its current assignment with its target assignment.
 //!
-//! A partition changes hands in steps: its owner is told to give it up, the owner reports that it has, and only then is
-//! the next owner told that it has the partition (`dual-owner`). Kafka calls these steps the states of a member.
+//! A partition moves between members in three steps (`dual-owner`): the coordinator asks the owner to revoke it, the owner acknowledges the revocation, and only then is the partition assigned to the new owner. Kafka tracks these steps as member states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,23 +9,23 @@ use super::record::{AssignedPartitions, CurrentValue, MemberValue, Partitions, g
 use crate::ids::TopicId;
 use crate::protocol::value::Text;
 
-/// The epoch of a static member that has left for a while.
+/// The member epoch of a static member that has left temporarily.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// How far a member has come towards its target.
+/// A member's progress toward its target assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum State {
-    /// It has the whole target of its epoch.
+    /// The member owns the whole target assignment for its epoch.
     #[default]
     Stable,
-    /// It has to give up partitions.
+    /// The member must revoke partitions.
     Revoking,
-    /// It waits for partitions that others have to give up.
+    /// The member is waiting for other members to revoke partitions.
     Waiting,
 }
 
 impl State {
-    /// Returns the number in records: Kafka's STABLE, UNREVOKED_PARTITIONS, UNRELEASED_PARTITIONS.
+    /// Returns the persisted code of the state. The codes stand for Kafka's STABLE, UNREVOKED_PARTITIONS and UNRELEASED_PARTITIONS.
     const fn number(self) -> i8 {
         match self {
             Self::Stable => 1,
@@ -48,12 +47,12 @@ impl State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CurrentAssignment {
     pub(super) epoch: i32,
-    /// The epoch before: the member may have lost the answer with the new one.
+    /// The previous member epoch, kept in case the member missed the response with the current one.
     pub(super) previous_epoch: i32,
     pub(super) state: State,
-    /// The partitions that it may use.
+    /// The partitions that the member may consume.
     pub(super) assigned: AssignedPartitions,
-    /// The partitions that it has to give up.
+    /// The partitions that the member must revoke.
     pub(super) revoking: AssignedPartitions,
 }
 
@@ -87,19 +86,19 @@ impl CurrentAssignment {
         }
     }
 
-    /// All partitions that no other member may have.
+    /// Iterates over the member's assigned and revoking partitions, none of which may be assigned to another member.
     pub(super) fn held(&self) -> impl Iterator<Item = (TopicId, i32)> {
         let all = self.assigned.iter().chain(&self.revoking);
         all.flat_map(|(topic, partitions)| partitions.keys().map(|partition| (*topic, *partition)))
     }
 
-    /// The epoch at which it got a partition, if it has it or has still to give it up.
+    /// Returns the epoch at which a partition was assigned to the member, or `None` if the partition is neither assigned nor pending revocation.
     pub(super) fn epoch_of(&self, topic: TopicId, partition: i32) -> Option<i32> {
         let of = |given: &AssignedPartitions| given.get(&topic)?.get(&partition).copied();
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
-    /// Sets the epoch since which it has had all its partitions.
+    /// Sets the assignment epoch of all the member's partitions to `epoch`.
     pub(super) fn has_since(&mut self, epoch: i32) {
         let all = self.assigned.values_mut().chain(self.revoking.values_mut());
         all.flat_map(BTreeMap::values_mut).for_each(|since| *since = epoch);
@@ -109,7 +108,7 @@ impl CurrentAssignment {
         self.state == State::Stable && self.epoch == epoch
     }
 
-    /// Whether it may use all partitions in `owned`.
+    /// Returns whether every partition in `owned` is assigned to the member.
     pub(super) fn has_all(&self, owned: &Partitions) -> bool {
         let has = |topic: &TopicId, partition: &i32| {
             self.assigned.get(topic).is_some_and(|given| given.contains_key(partition))
@@ -118,24 +117,24 @@ impl CurrentAssignment {
     }
 }
 
-/// What a member has to reach, and what it reports.
+/// The inputs for one reconciliation step of a member.
 pub(super) struct Goal<'a> {
-    /// Its target assignment.
+    /// The member's target assignment.
     pub(super) target: &'a Partitions,
-    /// The epoch of the target.
+    /// The epoch of the target assignment.
     pub(super) epoch: i32,
-    /// The topics that it subscribes to.
+    /// The topics that the member subscribes to.
     pub(super) reads: &'a BTreeSet<TopicId>,
-    /// Whether its subscription has changed.
+    /// Whether the member's subscription has changed.
     pub(super) subscription_changed: bool,
-    /// The partitions that it reports; `None`: it still has all.
+    /// The partitions that the member reports as owned. `None` means that it has not revoked any.
     pub(super) owned: Option<&'a Partitions>,
-    /// Whether no other member has a partition.
+    /// Returns `true` if no other member owns the given partition.
     pub(super) is_free: &'a dyn Fn(TopicId, i32) -> bool,
 }
 
 impl Goal<'_> {
-    /// Whether the member still has a partition that it has to give up.
+    /// Returns whether the member still owns any of the partitions in `revoking`.
     fn still_has(&self, revoking: &AssignedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         let is_revoked = |topic: &TopicId, partition: &i32| {
@@ -146,7 +145,7 @@ impl Goal<'_> {
 }
 
 impl CurrentAssignment {
-    /// The next step towards the goal.
+    /// Returns the assignment after one reconciliation step toward `goal`.
     pub(super) fn next(&self, goal: &Goal<'_>) -> Self {
         match self.state {
             State::Stable if self.epoch != goal.epoch => self.advance(self.epoch, goal),
@@ -159,13 +158,12 @@ impl CurrentAssignment {
         }
     }
 
-    /// Makes the next step. The member has used its present epoch, so it may not use older ones any more.
+    /// Builds the next assignment. The current epoch becomes `previous_epoch`, so epochs older than that are no longer accepted from the member.
     const fn at(&self, epoch: i32, state: State, given: AssignedPartitions, revoking: AssignedPartitions) -> Self {
         Self { epoch, previous_epoch: self.epoch, state, assigned: given, revoking }
     }
 
-    /// Gives up partitions that are not in the target; after that, takes those that are free. `epoch` is the member's
-    /// while it still has some to give up.
+    /// Revokes the partitions that are not in the target assignment. Once nothing is left to revoke, assigns the target partitions that are free. `epoch` is the member epoch to use while the revocation is pending.
     fn advance(&self, epoch: i32, goal: &Goal<'_>) -> Self {
         let none = BTreeSet::new();
         let (mut kept, mut revoking) = (AssignedPartitions::new(), AssignedPartitions::new());
@@ -182,6 +180,7 @@ impl CurrentAssignment {
         if !revoking.is_empty() && goal.still_has(&revoking) {
             return self.at(epoch, State::Revoking, kept, revoking);
         }
+
         let mut waits = false;
         for (topic, target) in goal.target.iter().filter(|(topic, _)| goal.reads.contains(topic)) {
             for partition in target {
@@ -199,13 +198,14 @@ impl CurrentAssignment {
         self.at(goal.epoch, state, kept, AssignedPartitions::new())
     }
 
-    /// Gives up partitions of topics that it has unsubscribed from.
+    /// Revokes the partitions of topics that the member no longer subscribes to.
     fn drop_unread(&self, goal: &Goal<'_>) -> Self {
         let (given, dropped): (AssignedPartitions, AssignedPartitions) =
             self.assigned.clone().into_iter().partition(|(topic, _)| goal.reads.contains(topic));
         if dropped.is_empty() {
             return self.clone();
         }
+
         let mut revoking = self.revoking.clone();
         for (topic, partitions) in dropped {
             revoking.entry(topic).or_default().extend(partitions);
@@ -219,16 +219,16 @@ impl CurrentAssignment {
     }
 }
 
-/// The deadlines of a member. It is removed when it misses one.
+/// A member's deadlines. The member is removed from the group if it misses any of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Timers {
-    /// To send a heartbeat.
+    /// The deadline for the next heartbeat.
     pub(super) session: Option<Moment>,
-    /// To give up partitions.
+    /// The deadline for revoking partitions.
     pub(super) revoke: Option<Moment>,
-    /// To join again (classic protocol).
+    /// The deadline for rejoining (classic protocol only).
     pub(super) rejoin: Option<Moment>,
-    /// To send SyncGroup after it has joined (classic protocol).
+    /// The deadline for sending SyncGroup after joining (classic protocol only).
     pub(super) sync: Option<Moment>,
 }
 
@@ -238,10 +238,10 @@ impl Timers {
     }
 }
 
-/// A member of a group of the consumer protocol.
+/// A member of a consumer protocol group.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
-    /// Its metadata.
+    /// The member's subscription and client metadata.
     pub(super) metadata: MemberValue,
     pub(super) current: CurrentAssignment,
     pub(super) timers: Timers,
@@ -260,7 +260,7 @@ impl Member {
         self.metadata.regex.as_ref().filter(|regex| !regex.is_empty())
     }
 
-    /// How long it may take to give up partitions.
+    /// Returns how long the member may take to revoke partitions.
     pub(super) fn rebalance_timeout_ms(&self) -> u64 {
         u64::try_from(self.metadata.rebalance_timeout_ms).unwrap_or(0)
     }
@@ -321,11 +321,11 @@ mod tests {
         let revoking = next(&stable, &case);
         assert_eq!((revoking.epoch, revoking.state), (3, State::Revoking));
         assert_eq!((&revoking.assigned, &revoking.revoking), (&given(&[(0, 2)]), &given(&[(1, 3)])));
-        assert_eq!(next(&revoking, &case), revoking, "nothing is said of what it has");
-        assert_eq!(next(&revoking, &Case { owned: Some(&[0, 1]), ..case }), revoking, "it has not given it up yet");
+        assert_eq!(next(&revoking, &case), revoking, "the member has not reported its partitions");
+        assert_eq!(next(&revoking, &Case { owned: Some(&[0, 1]), ..case }), revoking, "partition 1 is still owned");
         let done = next(&revoking, &Case { owned: Some(&[0]), ..case });
         assert_eq!((done.epoch, done.previous_epoch, done.state), (5, 3, State::Stable));
-        assert_eq!(done.assigned, given(&[(0, 2), (2, 5)]), "what it keeps, it has had since epoch 2");
+        assert_eq!(done.assigned, given(&[(0, 2), (2, 5)]), "a retained partition keeps its assignment epoch");
         assert_eq!((done.epoch_of(T, 0), done.epoch_of(T, 1)), (Some(2), None));
         assert_eq!((revoking.epoch_of(T, 1), revoking.held().count()), (Some(3), 2));
     }

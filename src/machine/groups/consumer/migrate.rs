@@ -1,7 +1,6 @@
-//! Online migration: a classic group of consumers changes to the consumer protocol when the first member of that
-//! protocol joins, and back when the last one has left.
+//! Online migration between the group protocols. A classic consumer group is upgraded when the first consumer protocol member joins, and downgraded when the last one leaves.
 //!
-//! Members keep their partitions: none is given to a member while another still has it (`dual-owner`).
+//! Members keep their partitions during a migration, and no partition is assigned to a member while another member still owns it (`dual-owner`).
 
 use std::collections::BTreeMap;
 
@@ -19,15 +18,15 @@ use crate::machine::shard::{Moment, Record};
 use crate::protocol::consumer_protocol::{self, Assignment, CONSUMER, Subscription};
 use crate::protocol::value::Text;
 
-/// Why a group cannot migrate.
+/// The reason that a classic group cannot be upgraded to the consumer protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoMigration(pub String);
 
 impl Group {
-    /// Makes a group of the consumer protocol from a classic one.
+    /// Converts a classic group into a consumer protocol group.
     ///
     /// # Errors
-    /// When its members are no consumers, or an assignment cannot be taken over.
+    /// Returns an error if the members are not consumers or a member's assignment cannot be converted.
     pub fn from_classic(
         id: &Text,
         classic: &classic::Group,
@@ -36,14 +35,15 @@ impl Group {
         topics: &dyn Topics,
     ) -> Result<Self, NoMigration> {
         if classic.protocol_type().is_none_or(|kind| *kind != CONSUMER) {
-            return Err(NoMigration(format!("Group {id} is not a group of consumers.")));
+            return Err(NoMigration(format!("Group {id} cannot be upgraded because its protocol type is not consumer.")));
         }
+
         let mut group = Self::new(id.clone(), now);
         (group.epoch, group.target_epoch) = (classic.generation(), classic.generation());
         for member in classic.members() {
             group.take_over(member, classic, limits, topics)?;
         }
-        // Derives the rest from the members, as after a restart.
+        // Rebuild the derived state from the members, in the same way as when a group is loaded.
         group.finish_restore(now, limits.consumer_session_ms);
         group.digest = group.digest_of(topics);
         Ok(group)
@@ -56,22 +56,24 @@ impl Group {
         limits: &Limits,
         topics: &dyn Topics,
     ) -> Result<(), NoMigration> {
-        let damaged = |what: &str| NoMigration(format!("What member {} of group {} says {what}.", member.id, self.id));
+        let damaged = |what: &str| NoMigration(format!("Member {} of group {} has a malformed {what}.", member.id, self.id));
         if self.members.len() >= limits.members_max {
             return Err(NoMigration(format!("Group {} has too many members.", self.id)));
         }
+
         let metadata = match classic.protocol().filter(|protocol| member.knows(protocol)) {
             Some(protocol) => member.metadata(protocol),
             None => member.protocols.first().map(|(_, metadata)| metadata.clone()).unwrap_or_default(),
         };
-        let subscription = Subscription::decode(metadata).map_err(|_| damaged("of its subscription is malformed"))?;
-        let share = Assignment::decode(member.assignment.clone()).map_err(|_| damaged("of its share is malformed"))?;
+        let subscription = Subscription::decode(metadata).map_err(|_| damaged("subscription"))?;
+        let share = Assignment::decode(member.assignment.clone()).map_err(|_| damaged("assignment"))?;
         if share.user_data.is_some_and(|data| !data.is_empty()) {
             return Err(NoMigration(format!(
-                "Group {} uses an assignor of its own, which cannot be taken over.",
+                "Group {} cannot be upgraded because it uses a custom assignor.",
                 self.id
             )));
         }
+
         let target = by_id(&share.topics, topics);
         let epoch = self.epoch;
         let given = with_epoch(target.clone(), epoch);
@@ -87,7 +89,8 @@ impl Group {
             assignor: None,
             classic: Some(classic_value(ms(member.session_timeout_ms), &member.protocols)),
         };
-        // It may still have what it did not get again: a cooperative member gives partitions up after the assignment.
+
+        // The member may still own partitions outside its assignment, because a cooperative member revokes partitions only after it receives the assignment.
         let mut had = by_id(&subscription.owned, topics);
         for (topic, partitions) in &mut had {
             partitions.retain(|partition| !target.get(topic).is_some_and(|target| target.contains(partition)));
@@ -100,29 +103,28 @@ impl Group {
         Ok(())
     }
 
-    /// Adds the records of a group that was a classic one.
+    /// Appends the records that persist an upgraded group and delete the classic group's record.
     pub fn remember_upgrade(&self, now: Now, out: &mut Effects) {
-        // The classic group is deleted last: it is whole while the new one may be stored in part.
+        // Delete the classic record last, so that it is still intact if only some of the new records are committed.
         self.remember_all(now, out);
         out.records.push(Record { key: group_key(&self.id), value: None });
     }
 
-    /// Makes a classic group from one whose members are all of the classic protocol. They have to join again if some
-    /// have not reached their targets.
+    /// Downgrades a group whose members all use the classic protocol. Triggers a rebalance unless every member has reached its target assignment.
     pub fn into_classic(self, now: Now, limits: &Limits, topics: &dyn Topics, out: &mut Effects) -> classic::Group {
         let is_settled = self.epoch == self.target_epoch && self.state() == super::State::Stable;
         let of = |(id, member): (&Text, &Member)| classic_member(id, member, now.moment, topics);
         let members = self.members.iter().map(of).collect();
-        // The members know this epoch. A later one would fence them.
+        // Use the target epoch as the generation. The members know this epoch, and a later one would fence them.
         let mut group = classic::Group::of_consumers(self.id.clone(), self.target_epoch, members, now);
         group.resume_after_migration(now, limits, is_settled, out);
-        // The old group is deleted last, so that its members are always stored.
+        // Delete the consumer group's records last, so that the members are persisted at all times.
         self.forget_all(out);
         group
     }
 }
 
-/// Partitions that a member has had since `epoch`.
+/// Tags each partition with the assignment epoch `epoch`.
 fn with_epoch(partitions: Partitions, epoch: i32) -> AssignedPartitions {
     let of = |(topic, partitions): (_, std::collections::BTreeSet<i32>)| {
         (topic, partitions.into_iter().map(|partition| (partition, epoch)).collect::<BTreeMap<_, _>>())

@@ -1,9 +1,6 @@
-//! One group of the consumer protocol (KIP-848), in which the coordinator assigns partitions to the members.
+//! A group that uses the consumer protocol (KIP-848), in which the coordinator assigns partitions to the members.
 //!
-//! The group's *epoch* grows with each change of its members, of their subscriptions, or of the topics behind these.
-//! For each epoch, a *target* assignment is computed ([`assignor`]), and each member moves to it at its own pace
-//! (`member`). While a group migrates, it may have members of the classic protocol too (`classic`, `migrate`).
-//! `docs/compatibility.md` names the differences from Kafka.
+//! The *group epoch* increases whenever the members, their subscriptions or the subscribed topics change. The coordinator computes a *target assignment* for each epoch ([`assignor`]), and each member converges on it independently (`member`). During a migration, the group may also contain classic protocol members (`classic`, `migrate`). `docs/compatibility.md` lists the differences from Kafka.
 
 pub mod assignor;
 mod group;

@@ -1,4 +1,4 @@
-//! The record values of a group of the consumer protocol, in Kafka's own formats (`ConsumerGroup*Value`).
+//! The record values that persist a consumer protocol group, in Kafka's formats (`ConsumerGroup*Value`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,132 +10,132 @@ use crate::protocol::primitive::DecodeError;
 use crate::protocol::value::Text;
 use crate::protocol::wire::{Wire, message};
 
-/// Partitions by topic.
+/// Partition indexes, keyed by topic ID.
 pub type Partitions = BTreeMap<TopicId, BTreeSet<i32>>;
-/// Partitions by topic, and the member epoch at which each was given (KIP-1251).
+/// Partition indexes keyed by topic ID, each with the member epoch at which the partition was assigned (KIP-1251).
 pub type AssignedPartitions = BTreeMap<TopicId, BTreeMap<i32, i32>>;
 
-/// The version of all values, which has tagged fields.
+/// The version of all record values in this module. This version supports tagged fields.
 const VERSION: i16 = 0;
 
 message! {
-    /// The epoch of a group.
+    /// The record value that stores the group epoch.
     part EpochValue {
-        /// The epoch: grows whenever a new target assignment has to be computed.
+        /// The group epoch, which increases whenever a new target assignment must be computed.
         epoch: i32 [0..],
-        /// A digest of the subscribed topics.
+        /// A hash of the subscribed topics' metadata.
         metadata_hash: i64 [0..] [tag 0],
-        /// Ottla's own field, which Kafka's readers skip: when this epoch began, in milliseconds since 1970.
+        /// The time at which this epoch began, in milliseconds since the Unix epoch. This field is specific to Ottla, and Kafka's tools skip it.
         since: i64 [0..] [tag 10000],
     }
 
     /// A member's metadata.
     part MemberValue {
-        /// The id of a static member.
+        /// The group instance ID, for a static member.
         instance_id: Option<Text> [0..] [null 0..],
-        /// Its rack.
+        /// The member's rack.
         rack_id: Option<Text> [0..] [null 0..],
-        /// What its client calls itself.
+        /// The client ID.
         client_id: Text [0..],
-        /// Its client's address.
+        /// The client's address.
         client_host: Text [0..],
-        /// The names of its topics.
+        /// The subscribed topic names.
         topics: Vec<Text> [0..],
-        /// A regular expression for more topics.
+        /// The subscribed topic regex.
         regex: Option<Text> [0..] [null 0..],
-        /// How long it may take to give up partitions.
+        /// How long the member may take to revoke partitions.
         rebalance_timeout_ms: i32 [0..] [or -1],
-        /// The assignor that it wants.
+        /// The server-side assignor that the member requested.
         assignor: Option<Text> [0..] [null 0..],
-        /// What only members of the classic protocol have.
+        /// Additional metadata that is present only if the member uses the classic protocol.
         classic: Option<ClassicValue> [0..] [null 0..] [tag 0],
     }
 
-    /// What only members of the classic protocol have.
+    /// The additional metadata of a member that uses the classic protocol.
     part ClassicValue {
         /// The session timeout.
         session_timeout_ms: i32 [0..],
-        /// The protocols that it supports, in order of preference.
+        /// The member's supported protocols, in order of preference.
         protocols: Vec<ClassicProtocol> [0..],
     }
 
-    /// A protocol of a member of the classic protocol.
+    /// A protocol that a classic member supports.
     part ClassicProtocol {
-        /// Its name.
+        /// The protocol name.
         name: Text [0..],
-        /// The member's metadata for it.
+        /// The member's metadata for this protocol.
         metadata: Bytes [0..],
     }
 
     /// The epoch of the target assignment.
     part TargetEpochValue {
-        /// The group's epoch for which it was computed.
+        /// The group epoch for which the target assignment was computed.
         epoch: i32 [0..],
-        /// When, in milliseconds since 1970.
+        /// The time at which the target assignment was computed, in milliseconds since the Unix epoch.
         at: i64 [0..] [tag 0],
     }
 
     /// A member's target assignment.
     part TargetValue {
-        /// Partitions by topic.
+        /// The target partitions, grouped by topic.
         partitions: Vec<TopicPartitions> [0..],
     }
 
     /// A member's current assignment.
     part CurrentValue {
-        /// Its epoch.
+        /// The member epoch.
         epoch: i32 [0..],
-        /// The epoch before: the member may have lost the answer with the new one.
+        /// The previous member epoch, kept in case the member missed the response with the current one.
         previous_epoch: i32 [0..],
-        /// The number of its state.
+        /// The numeric code of the member's reconciliation state.
         state: i8 [0..],
-        /// The partitions that it may use.
+        /// The partitions that the member may consume.
         assigned: Vec<TopicPartitions> [0..],
-        /// The partitions that it has to give up.
+        /// The partitions that the member must revoke.
         revoking: Vec<TopicPartitions> [0..],
     }
 
     /// Partitions of one topic.
     part TopicPartitions {
-        /// The topic.
+        /// The topic ID.
         topic: TopicId [0..],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
-        /// The epoch at which the member got each partition, in the same order.
+        /// The epoch at which each partition was assigned to the member, in the order of `partitions`.
         epochs: Option<Vec<i32>> [0..] [null 0..] [tag 0],
     }
 
     /// The topics that match a regular expression.
     part RegexValue {
-        /// Their names.
+        /// The names of the matching topics.
         topics: Vec<Text> [0..],
-        /// The version of the cluster's topics that was matched.
+        /// The topic metadata version that the regex was matched against.
         version: i64 [0..],
-        /// When, in milliseconds since 1970.
+        /// The time at which this record was written, in milliseconds since the Unix epoch.
         at: i64 [0..],
     }
 }
 
-/// The record of a part of a group.
+/// Builds the record that stores `value` for the given part of a group.
 pub fn record(group: &Text, part: &Part, value: &impl Wire) -> Record {
     Record { key: part_key(group, part), value: Some(encode(VERSION, VERSION, value)) }
 }
 
-/// The tombstone of a part of a group.
+/// Builds the tombstone that deletes the given part of a group.
 pub fn tombstone(group: &Text, part: &Part) -> Record {
     Record { key: part_key(group, part), value: None }
 }
 
-/// Decodes a value.
+/// Decodes a record value.
 ///
 /// # Errors
-/// When it is damaged or of a newer version.
+/// Returns an error if the value is corrupt or was written by a newer release.
 pub fn decode<T: Wire>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (version, mut reader) = versioned(bytes)?;
     T::read(&mut reader, at(version, VERSION))
 }
 
-/// Partitions as a record has them.
+/// Converts partitions to their record representation, without assignment epochs.
 pub fn partitions_value(partitions: &Partitions) -> Vec<TopicPartitions> {
     let of = |(topic, partitions): (&TopicId, &BTreeSet<i32>)| TopicPartitions {
         topic: *topic,
@@ -145,7 +145,7 @@ pub fn partitions_value(partitions: &Partitions) -> Vec<TopicPartitions> {
     partitions.iter().map(of).collect()
 }
 
-/// Partitions as a record has them.
+/// Converts assigned partitions to their record representation, including the assignment epochs.
 pub fn given_value(given: &AssignedPartitions) -> Vec<TopicPartitions> {
     let of = |(topic, partitions): (&TopicId, &BTreeMap<i32, i32>)| TopicPartitions {
         topic: *topic,
@@ -155,12 +155,12 @@ pub fn given_value(given: &AssignedPartitions) -> Vec<TopicPartitions> {
     given.iter().map(of).collect()
 }
 
-/// The partitions of a record.
+/// Converts partitions from their record representation, ignoring assignment epochs.
 pub fn partitions_of(value: Vec<TopicPartitions>) -> Partitions {
     value.into_iter().map(|it| (it.topic, it.partitions.into_iter().collect())).collect()
 }
 
-/// The partitions of a record, with `epoch` where it has none.
+/// Converts assigned partitions from their record representation. Missing assignment epochs default to `epoch`.
 pub fn given_of(value: Vec<TopicPartitions>, epoch: i32) -> AssignedPartitions {
     let of = |it: TopicPartitions| {
         let epochs = it.epochs.unwrap_or_default();
@@ -200,6 +200,6 @@ mod tests {
         };
         let member = MemberValue { classic: Some(classic), topics: vec!["t".into()], ..MemberValue::default() };
         assert_eq!(decode::<MemberValue>(&encode(0, 0, &member)).unwrap(), member);
-        assert!(decode::<MemberValue>(b"\0\x05\0\0").is_err(), "of a newer version, or damaged");
+        assert!(decode::<MemberValue>(b"\0\x05\0\0").is_err(), "a newer or corrupt value is rejected");
     }
 }

@@ -1,4 +1,4 @@
-//! The subscriptions of a group's members, and the target assignment that follows from them.
+//! Tracks the members' subscriptions and computes the target assignment from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,64 +17,65 @@ use crate::machine::groups::setup::{KnownTopic, Topics, Viewer};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 
-/// The longest regular expression, in bytes.
+/// The maximum length of a subscription regex, in bytes.
 const REGEX_BYTES_MAX: usize = 1024;
-/// The most memory that a compiled expression may take. With repetitions, a short one can ask for much.
+/// The memory limit for a compiled regex. Repetitions can make even a short regex compile to a large program.
 const REGEX_HEAP_BYTES_MAX: usize = 256 << 10;
-/// The most different expressions in a group: each is matched with the name of each topic.
+/// The maximum number of distinct regexes in a group. Each one is matched against every topic name.
 const REGEXES_MAX: usize = 100;
-/// A group whose expressions match this many topics together takes no new one.
+/// A group rejects new regexes once its existing regexes match this many topics in total.
 const REGEX_TOPICS_MAX: usize = 100_000;
-/// The shortest time between two looks at the cluster's topics, and how much longer it is for each expression.
+/// The minimum interval between two checks for topic metadata changes.
 const LOOK_AGAIN_MS: u64 = 1_000;
+/// The time that each regex in the group adds to the interval between topic metadata checks.
 const LOOK_AGAIN_FOR_REGEX_MS: u64 = 100;
-/// How long after a change the topics that match an expression are stored. Each record has all of them, so several
-/// changes are stored together. A new leader matches the expression again. Until then it uses the stored topics only to
-/// find old offsets, and a topic that is missing there is too new to have any.
+/// The delay before a change to a regex's matching topics is persisted. Each record lists all matching topics, so the delay batches several changes into one write.
+///
+/// A stale record is safe because a new coordinator matches the regex again. Until then the persisted topics are used only for offset expiration, and a topic that is missing from the record is too new to have expired offsets.
 const STORED_AFTER_MS: u64 = 5 * 60_000;
-/// How many steps an assignor makes in a millisecond, roughly. No target is computed for as long as the last took.
+/// The approximate number of assignor steps per millisecond. After computing a target assignment, the group waits for the estimated duration of that computation before it computes another.
 const STEPS_IN_A_MS: usize = 2_000;
 
-/// Compiles an expression for whole names of topics. That takes a while: handlers do it before the coordinator's turn.
+/// Compiles a subscription regex that must match the whole topic name. Compilation is slow, so request handlers call this before they pass the request to the coordinator.
 ///
 /// # Errors
-/// Why it is invalid, or that it is too large.
+/// Returns an error if the regex is invalid or too large.
 pub fn compile(expression: &str) -> Result<regex::Regex, Refusal> {
     let refused = |error: String| Refusal {
         code: ErrorCode::INVALID_REGULAR_EXPRESSION,
         message: format!("SubscribedTopicRegex `{expression}` is not a valid regular expression: {error}."),
     };
     if expression.len() > REGEX_BYTES_MAX {
-        return Err(refused(format!("it has {} bytes, {REGEX_BYTES_MAX} are allowed", expression.len())));
+        return Err(refused(format!("it is {} bytes long, but the limit is {REGEX_BYTES_MAX}", expression.len())));
     }
+
     let build = |expression: &str| {
         RegexBuilder::new(expression).size_limit(REGEX_HEAP_BYTES_MAX).dfa_size_limit(REGEX_HEAP_BYTES_MAX).build()
     };
-    // First without the added group: `a)(b` is invalid, but would be valid inside it.
+    // Validate the regex on its own first, because `a)(b` is invalid but becomes valid when wrapped in a group.
     let built = build(expression).and_then(|_| build(&format!("^(?:{expression})$")));
     built.map_err(|error| refused(error.to_string()))
 }
 
-/// Whether an expression matches a topic. An internal topic must be meant: `.*` also matches its name without the
-/// underscores in front, and so does not count.
+/// Returns whether a regex matches a topic name. An internal topic matches only if the regex does not also match the name without its leading underscores, so a broad regex such as `.*` excludes internal topics.
 fn matches_topic(expression: &regex::Regex, name: &Text) -> bool {
     let is_meant = || !is_internal(name) || !expression.is_match(name.trim_start_matches('_'));
     expression.is_match(name) && is_meant()
 }
 
-/// Whether a topic counts for an expression: it matches, and the viewer may know of it.
+/// Returns whether a topic matches the regex and `viewer` is authorized to see the topic.
 fn counts(expression: &regex::Regex, viewer: Option<&Viewer>, name: &Text, topics: &dyn Topics) -> bool {
     matches_topic(expression, name) && !viewer.is_some_and(|viewer| topics.is_hidden(name, viewer))
 }
 
 impl Group {
-    /// Whether the group has this expression already, or room for it.
+    /// Returns whether the group already has this regex or is below its regex limits.
     pub(super) fn has_room_for_regex(&self, expression: &Text) -> bool {
         let expressed = || self.regexes.values().map(|(_, topics)| topics.len()).sum::<usize>();
         self.regexes.contains_key(expression) || (self.regexes.len() < REGEXES_MAX && expressed() < REGEX_TOPICS_MAX)
     }
 
-    /// Matches a member's expression with its rights from now on, unless another member lends it its own.
+    /// Uses this member's ACLs to filter the topics that match its regex, unless the ACLs of another current subscriber are already in use.
     pub(super) fn note_viewer(&mut self, id: &Text, says: &MemberValue, viewer: Option<&Viewer>) {
         let Some(regex) = says.regex.as_ref().filter(|regex| !regex.is_empty()) else { return };
         let before = self.viewers.get(regex);
@@ -82,13 +83,14 @@ impl Group {
         if before.is_some_and(|(other, known)| if other == id { known.as_ref() == viewer } else { has_it(other) }) {
             return;
         }
+
         if self.regexes.contains_key(regex) && before.is_none_or(|(_, known)| known.as_ref() != viewer) {
             self.seen = None;
         }
         self.viewers.insert(regex.clone(), (id.clone(), viewer.cloned()));
     }
 
-    /// Adds a member's subscription.
+    /// Adds a member's subscription to the group's topic and regex indexes.
     pub(super) fn note_subscription(
         &mut self,
         now: Now,
@@ -100,11 +102,13 @@ impl Group {
         for topic in &says.topics {
             *self.subscribers_by_topic.entry(topic.clone()).or_default() += 1;
         }
+
         let Some(regex) = says.regex.as_ref().filter(|regex| !regex.is_empty()) else { return };
         if let Some((members, _)) = self.regexes.get_mut(regex) {
             *members += 1;
             return;
         }
+
         let version = topics.version();
         let viewer = self.viewers.get(regex).and_then(|(_, viewer)| viewer.as_ref());
         let matching = |expression| topics.names().into_iter().filter(move |it| counts(expression, viewer, it, topics));
@@ -113,7 +117,7 @@ impl Group {
         self.remember_regex(now, regex, version, out);
     }
 
-    /// Removes a member's subscription.
+    /// Removes a member's subscription from the group's topic and regex indexes.
     pub(super) fn forget_subscription(&mut self, says: &MemberValue, out: &mut Effects) {
         for topic in &says.topics {
             let Some(members) = self.subscribers_by_topic.get_mut(topic) else { continue };
@@ -122,6 +126,7 @@ impl Group {
                 self.subscribers_by_topic.remove(topic);
             }
         }
+
         let Some(regex) = says.regex.as_ref().filter(|regex| !regex.is_empty()) else { return };
         let Some((members, _)) = self.regexes.get_mut(regex) else { return };
         *members -= 1;
@@ -140,7 +145,7 @@ impl Group {
         out.records.push(record(&self.id, &Part::Regex(regex.clone()), &value));
     }
 
-    /// Stores the matching topics of expressions for which that is due.
+    /// Persists the matching topics of each stale regex whose write delay has elapsed.
     fn remember_regexes(&mut self, now: Now, version: u64, out: &mut Effects) {
         let due = self.stale_regexes.iter().filter(|(_, at)| now.moment >= **at);
         for regex in due.map(|(regex, _)| regex.clone()).collect::<Vec<_>>() {
@@ -149,7 +154,7 @@ impl Group {
         }
     }
 
-    /// Checks whether the subscribed topics have changed. If so, or if `must`, the group gets a new epoch.
+    /// Checks the subscribed topics for metadata changes. Bumps the group epoch if they have changed or if `must` is set.
     pub(super) fn refresh_topics(&mut self, now: Now, must: bool, topics: &dyn Topics, out: &mut Effects) {
         let version = topics.version();
         let regexes = u64::try_from(self.regexes.len()).unwrap_or(u64::MAX);
@@ -162,6 +167,7 @@ impl Group {
             reads_others |= self.rematch_regexes(now, changed, topics);
         }
         self.remember_regexes(now, version, out);
+
         if reads_others {
             let digest = self.digest_of(topics);
             if must || digest != self.digest {
@@ -171,12 +177,13 @@ impl Group {
         }
     }
 
-    /// Matches the expressions with the `changed` topics, or all. Returns whether subscribed topics may have changed.
+    /// Matches the regexes against the `changed` topics, or against all topics if `changed` is `None`. Returns whether the subscribed topics may have changed.
     fn rematch_regexes(&mut self, now: Now, changed: Option<Vec<Text>>, topics: &dyn Topics) -> bool {
         let mut is_read = changed.as_ref().is_none_or(|names| names.iter().any(|name| self.is_subscribed(name)));
         if self.regexes.is_empty() {
             return is_read;
         }
+
         let (there, gone): (Vec<Text>, Vec<Text>) = match changed {
             Some(changed) => changed.into_iter().partition(|name| topics.find(name).is_some()),
             None => {
@@ -187,13 +194,14 @@ impl Group {
                 (there, gone)
             }
         };
+
         for regex in self.regexes.keys().cloned().collect::<Vec<_>>() {
-            // An expression that another version accepted, and that is invalid here, matches nothing.
+            // A regex that another release accepted but this release cannot compile matches nothing.
             let compiled = if there.is_empty() { None } else { compile(&regex).ok() };
             let viewer = self.viewers.get(&regex).map(|(_, viewer)| viewer.as_ref());
-            let known = &mut self.regexes.get_mut(&regex).expect("it is one of them").1;
+            let known = &mut self.regexes.get_mut(&regex).expect("the regex exists").1;
             let mut is_other = gone.iter().filter(|name| known.remove(*name)).count() > 0;
-            // After a load, the stored topics stay until a member with the expression is heard.
+            // After a load there is no viewer, so the persisted matches are kept until a subscriber of the regex sends a heartbeat.
             for (name, viewer) in there.iter().filter_map(|name| Some((name, viewer?))) {
                 let stands = compiled.as_ref().is_some_and(|compiled| counts(compiled, viewer, name, topics));
                 is_other |= if stands { known.insert(name.clone()) } else { known.remove(name) };
@@ -206,18 +214,18 @@ impl Group {
         is_read
     }
 
-    /// The names of all subscribed topics.
+    /// Returns the names of all subscribed topics.
     fn read_names(&self) -> BTreeSet<&Text> {
         self.subscribers_by_topic.keys().chain(self.regexes.values().flat_map(|(_, topics)| topics)).collect()
     }
 
-    /// Whether a member subscribes to a topic.
+    /// Returns whether any member subscribes to `topic`.
     #[must_use]
     pub fn is_subscribed(&self, topic: &Text) -> bool {
         self.subscribers_by_topic.contains_key(topic) || self.regexes.values().any(|(_, topics)| topics.contains(topic))
     }
 
-    /// A digest of the subscribed topics: FNV-1a over names, ids and numbers of partitions.
+    /// Computes an FNV-1a hash over the names, IDs and partition counts of the subscribed topics.
     pub(super) fn digest_of(&self, topics: &dyn Topics) -> i64 {
         let mut digest: u64 = 0xcbf2_9ce4_8422_2325;
         let mut add = |bytes: &[u8]| {
@@ -235,14 +243,14 @@ impl Group {
         i64::from_be_bytes(digest.to_be_bytes())
     }
 
-    /// The existing topics that a member subscribes to.
+    /// Returns the IDs of the existing topics that a member subscribes to.
     pub(super) fn subscribed_topics(&self, says: &MemberValue, topics: &dyn Topics) -> BTreeSet<TopicId> {
         let by_regex = says.regex.as_ref().and_then(|regex| self.regexes.get(regex));
         let names = says.topics.iter().chain(by_regex.into_iter().flat_map(|(_, topics)| topics));
         names.filter_map(|name| topics.find(name)).map(|topic| topic.id).collect()
     }
 
-    /// The assignor that most members want, of those that want one.
+    /// Returns the assignor that most members request, or the default if no member requests one.
     pub(super) fn assignor(&self) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         let wanted = self.members.values().filter_map(|member| member.metadata.assignor.as_deref());
@@ -252,7 +260,7 @@ impl Group {
         votes.into_iter().max_by_key(|(_, votes)| *votes).map_or(Assignor::DEFAULT, |(assignor, _)| assignor)
     }
 
-    /// Computes the target of this epoch if there is none, now or as soon as `retarget_from` allows.
+    /// Computes the target assignment if it is behind the group epoch. The computation is deferred until `no_target_before` if that time has not been reached.
     pub(super) fn compute_target_if_due(&mut self, now: Now, topics: &dyn Topics, out: &mut Effects) {
         if self.epoch <= self.target_epoch {
             return;
@@ -268,7 +276,7 @@ impl Group {
     pub(super) fn compute_target(&mut self, now: Now, topics: &dyn Topics, out: &mut Effects) {
         let found = self.read_names().into_iter().filter_map(|name| topics.find(name));
         let counts: BTreeMap<TopicId, i32> = found.map(|KnownTopic { id, partitions }| (id, partitions)).collect();
-        // Most members have the same subscription: it is looked up once.
+        // Most members share the same subscription, so resolve each distinct subscription only once.
         let mut subscriptions: BTreeMap<(&[Text], Option<&Text>), BTreeSet<TopicId>> = BTreeMap::new();
         for member in self.members.values() {
             let subscription = (&*member.metadata.topics, member.regex());
@@ -284,6 +292,7 @@ impl Group {
                 has: self.targets.get(id),
             })
             .collect();
+
         let (shares, steps) = self.assignor().assign(&readers, &counts);
         let none = Partitions::new();
         let is_new = |(id, share): &(&Text, Partitions)| self.targets.get(*id).unwrap_or(&none) != share;
@@ -293,19 +302,20 @@ impl Group {
             self.targets.insert(id.clone(), share);
             out.records.push(self.target_record(&id));
         }
+
         self.mark_target_current(now, out);
         let took_ms = u64::try_from(steps / STEPS_IN_A_MS).unwrap_or(u64::MAX);
         self.no_target_before = now.moment.after(took_ms);
     }
 
-    /// Notes that the target is that of the present epoch.
+    /// Records that the target assignment is up to date for the current group epoch.
     pub(super) fn mark_target_current(&mut self, now: Now, out: &mut Effects) {
         (self.target_epoch, self.retarget_at) = (self.epoch, None);
         let value = TargetEpochValue { epoch: self.epoch, at: now.wall.0 };
         out.records.push(record(&self.id, &Part::TargetEpoch, &value));
     }
 
-    /// Moves a member one step towards its target. Returns whether it may use other partitions than before.
+    /// Moves a member one step toward its target assignment. Returns whether its assigned partitions changed.
     pub(super) fn reconcile(
         &mut self,
         now: Now,
@@ -319,6 +329,7 @@ impl Group {
         if !reads_others && member.current.is_reconciled_to(self.target_epoch) {
             return false;
         }
+
         let (none, owners) = (Partitions::new(), &self.owners);
         let goal = Goal {
             target: self.targets.get(id).unwrap_or(&none),
@@ -332,6 +343,7 @@ impl Group {
         if next == member.current {
             return false;
         }
+
         let keys = |standing: &super::member::CurrentAssignment| -> Vec<(TopicId, Vec<i32>)> {
             standing.assigned.iter().map(|(topic, given)| (*topic, given.keys().copied().collect())).collect()
         };
@@ -372,7 +384,7 @@ mod tests {
             let refused = compile(expression).unwrap_err();
             assert_eq!(refused.code, ErrorCode::INVALID_REGULAR_EXPRESSION);
         }
-        // This engine takes linear time where others backtrack.
+        // The regex engine runs in linear time on input that makes backtracking engines take exponential time.
         assert!(!matches("(a*)*b", &"a".repeat(249)));
     }
 }

@@ -1,4 +1,4 @@
-//! A coordinator and the clients of its members, for tests of the consumer protocol.
+//! A test coordinator and simulated clients for the consumer protocol tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::protocol::value::Text;
 pub(super) const SESSION_MS: u64 = 45_000;
 pub(super) const REBALANCE_MS: i32 = 60_000;
 
-/// A coordinator with its clock, its committed records and its answers.
+/// A test coordinator with a manual clock, its committed records and its undelivered responses.
 pub(super) struct Kit {
     pub(super) shard: GroupShard,
     pub(super) topics: Arc<TestTopics>,
@@ -36,7 +36,7 @@ pub(super) struct Kit {
     answers: Vec<(Ticket, Answer)>,
 }
 
-/// A member of the consumer protocol, as its client sees it.
+/// The client-side state of a consumer protocol member.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub(super) id: &'static str,
@@ -84,7 +84,7 @@ impl Client {
         }
     }
 
-    /// Takes over an answer. Returns whether it assigns other partitions.
+    /// Applies a heartbeat response. Returns whether the assignment changed.
     pub(super) fn take(&mut self, told: &ConsumerGroupHeartbeatResponse) -> bool {
         assert_eq!(told.error_code, ErrorCode::NONE, "{}: {:?}", self.id, told.error_message);
         self.epoch = told.member_epoch;
@@ -124,7 +124,7 @@ impl Kit {
         if !(due.is_read_only() && due.answers.is_empty()) {
             self.done(due);
         }
-        // A new coordinator must know the same: answers rest on committed state.
+        // A coordinator that loads the committed records must reach the same state, because responses may depend only on committed state.
         let of = |shard: &GroupShard| shard.durable(&group());
         assert_eq!(of(&load(&self.committed, self.now, &self.topics)), of(&self.shard));
     }
@@ -139,7 +139,7 @@ impl Kit {
     }
 
     pub(super) fn answer(&mut self, ticket: Ticket) -> Answer {
-        let at = self.answers.iter().position(|(waiting, _)| *waiting == ticket).expect("it is answered");
+        let at = self.answers.iter().position(|(waiting, _)| *waiting == ticket).expect("the request has a response");
         self.answers.remove(at).1
     }
 
@@ -151,17 +151,17 @@ impl Kit {
         self.done(out);
         match self.answer(ticket) {
             Answer::Heartbeat(told) => told,
-            other => panic!("a heartbeat is told {other:?}"),
+            other => panic!("expected a heartbeat response, got {other:?}"),
         }
     }
 
-    /// Sends a heartbeat and takes over the answer. Returns whether it assigns other partitions.
+    /// Sends a heartbeat and applies the response. Returns whether the assignment changed.
     pub(super) fn beat(&mut self, client: &mut Client) -> bool {
         let told = self.told(client.beat());
         client.take(&told)
     }
 
-    /// Sends heartbeats until no assignment changes. No partition may have two owners meanwhile.
+    /// Sends heartbeats until the assignments stop changing, and asserts that no partition ever has two owners.
     pub(super) fn settle(&mut self, clients: &mut [&mut Client]) -> usize {
         for round in 0..20 {
             let mut moved = false;
@@ -218,7 +218,7 @@ impl Kit {
     pub(super) fn code(&mut self, ticket: Ticket) -> ErrorCode {
         match self.answer(ticket) {
             Answer::Code(code) => code,
-            other => panic!("answered with {other:?}"),
+            other => panic!("expected an error code, got {other:?}"),
         }
     }
 
@@ -251,7 +251,7 @@ impl Kit {
         self.pass(3_000);
         match self.answer(ticket) {
             Answer::Join(joined) => joined,
-            other => panic!("a join is told {other:?}"),
+            other => panic!("expected a JoinGroup response, got {other:?}"),
         }
     }
 
@@ -283,7 +283,7 @@ impl Kit {
                 .flat_map(|it| it.partitions)
                 .collect()),
             Answer::Sync(told) => Err(told.error_code),
-            other => panic!("a sync is told {other:?}"),
+            other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     }
 
