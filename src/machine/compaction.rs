@@ -1,14 +1,14 @@
-//! What the replicas of a partition agree on about its compaction, and when its leader decides on more (decision 20).
+//! The replicated compaction state of a partition, and the rules that its leader uses to schedule compaction passes (decision 20).
 
 use super::state_codec::{Reader, StateError, Writer};
 use crate::ids::{Offset, Timestamp};
 use crate::log::cleaned::{Cleaning, Dirty};
 
-/// The most times that are remembered. Tombstones of a forgotten one wait for the next.
+/// The maximum number of compaction completion times to keep. When a time is dropped, its tombstones age from the next later time instead.
 const TIMES_MAX: usize = 32;
 const MILLION: u32 = 1_000_000;
 
-/// A topic's configs for compaction.
+/// A topic's compaction settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionConfig {
     /// `min.cleanable.dirty.ratio`, in millionths.
@@ -22,21 +22,21 @@ pub struct CompactionConfig {
 }
 
 impl CompactionConfig {
-    /// A ratio in millionths.
+    /// Converts a ratio to millionths.
     #[must_use]
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it lies between 0 and a million")]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "clamped to 0..=1,000,000")]
     pub fn millionths(ratio: f64) -> u32 {
         (ratio.clamp(0.0, 1.0) * f64::from(MILLION)).round() as u32
     }
 
-    /// Whether a record of this time has waited for longer than it may. One without a time may have.
+    /// Returns whether a record with the timestamp `since` has exceeded `max.compaction.lag.ms`. A missing timestamp is treated as the Unix epoch, because the record may be arbitrarily old.
     #[must_use]
     pub fn is_overdue(&self, since: Option<Timestamp>, now: Timestamp) -> bool {
         now.0.saturating_sub(since.map_or(0, |since| since.0)) > self.max_lag_ms
     }
 }
 
-/// The share of cleanable bytes among those and the cleaned ones, in millionths and rounded up.
+/// Returns the dirty ratio, `cleanable / (cleanable + cleaned)` bytes, in millionths and rounded up.
 #[must_use]
 pub fn dirty_ratio(dirty: &Dirty, cleaned_bytes: u64) -> u32 {
     let (part, all) =
@@ -44,32 +44,33 @@ pub fn dirty_ratio(dirty: &Dirty, cleaned_bytes: u64) -> u32 {
     u32::try_from((part * u128::from(MILLION)).div_ceil(all.max(1))).expect("at most a million")
 }
 
-/// The compaction of one partition.
+/// The replicated compaction state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompactionState {
     cleaning: Cleaning,
-    /// Offsets up to which all replicas have cleaned, each with the time when a leader saw that. They rise.
+    /// The offsets up to which all replicas have compacted, in ascending order, each with the time at which a leader observed that progress.
     cleaned: Vec<(Offset, Timestamp)>,
 }
 
 impl CompactionState {
-    /// The last cleaning that was decided, which includes all before it.
+    /// Returns the most recently scheduled compaction pass, which subsumes all earlier passes.
     #[must_use]
     pub const fn cleaning(&self) -> Cleaning {
         self.cleaning
     }
 
-    /// Up to where all replicas have cleaned, and since when.
+    /// Returns the offset up to which all replicas have compacted, and the time at which the leader observed that progress.
     #[must_use]
     pub fn cleaned(&self) -> Option<(Offset, Timestamp)> {
         self.cleaned.last().copied()
     }
 
-    /// The horizon that a cleaning may have at `now`. The last stable record stays above it: consumers find the end of
-    /// the log by a record, and not all of them take an empty batch in its place.
+    /// Returns the offset below which a compaction pass at time `now` may remove tombstones.
+    ///
+    /// The last stable record is never removed, because consumers need a record to detect the end of the log and not all clients accept an empty batch instead.
     #[must_use]
     pub fn horizon(&self, config: &CompactionConfig, now: Timestamp, last_stable: Offset) -> Offset {
-        // From the newest on: what came before it is older, whatever a clock said then.
+        // Search from the newest entry. If an entry is old enough, so are all earlier ones, even if the clock has jumped.
         let old = self.cleaned.iter().rev().find(|(_, at)| now.0.saturating_sub(at.0) >= config.delete_retention_ms);
         old.map_or(Offset(0), |(upto, _)| *upto).min(Offset(last_stable.0 - 1)).max(self.cleaning.horizon)
     }
@@ -87,7 +88,7 @@ impl CompactionState {
             self.cleaned.push((upto, at));
         }
         if self.cleaned.len() > TIMES_MAX {
-            // The rest stay evenly spread, and the oldest stays: no tombstone is put off again and again.
+            // Drop the entry whose neighbors are closest in time. The remaining entries stay evenly spaced and the oldest is kept, so no tombstone's removal is postponed indefinitely.
             let span = |at: &usize| self.cleaned[at + 1].1.0.saturating_sub(self.cleaned[at - 1].1.0);
             self.cleaned.remove((1..TIMES_MAX).min_by_key(span).unwrap_or(1));
         }
@@ -105,7 +106,7 @@ impl CompactionState {
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         let cleaning = read_cleaning(from)?;
         let cleaned =
-            (0..from.count(16, "times of cleanings")?).map(|_| read_cleaned(from)).collect::<Result<_, _>>()?;
+            (0..from.count(16, "compaction times")?).map(|_| read_cleaned(from)).collect::<Result<_, _>>()?;
         Ok(Self { cleaning, cleaned })
     }
 }
@@ -116,13 +117,13 @@ pub(super) fn write_cleaning(cleaning: Cleaning, out: &mut Writer) {
 
 pub(super) fn read_cleaning(from: &mut Reader<'_>) -> Result<Cleaning, StateError> {
     let [horizon, upto, high_watermark] =
-        [from.i64("horizon")?, from.i64("end of a cleaning")?, from.i64("high watermark")?].map(Offset);
+        [from.i64("horizon")?, from.i64("compaction end offset")?, from.i64("high watermark")?].map(Offset);
     let fits = [Offset(0), horizon, upto, high_watermark].is_sorted();
-    fits.then_some(Cleaning { upto, horizon, high_watermark }).ok_or(StateError::Invalid("cleaning"))
+    fits.then_some(Cleaning { upto, horizon, high_watermark }).ok_or(StateError::Invalid("compaction pass"))
 }
 
 pub(super) fn read_cleaned(from: &mut Reader<'_>) -> Result<(Offset, Timestamp), StateError> {
-    Ok((Offset(from.i64("cleaned end")?), Timestamp(from.i64("time of a cleaning")?)))
+    Ok((Offset(from.i64("cleaned end")?), Timestamp(from.i64("compaction time")?)))
 }
 
 #[cfg(test)]

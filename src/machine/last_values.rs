@@ -1,7 +1,6 @@
-//! The last value of each key: what a compacted log's records fold into.
+//! A map from each key of a compacted log to its latest value.
 //!
-//! Coordinators keep their durable state like this, in Kafka's own record formats in `__consumer_offsets`. A record
-//! without a value deletes its key. Only the coordinator interprets keys and values, when it starts to lead.
+//! Coordinators keep their durable state in this form, using Kafka's record formats in `__consumer_offsets`. A record without a value (a tombstone) deletes its key. Keys and values are opaque here: only the coordinator decodes them, when it becomes the leader.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,7 +9,7 @@ use super::state_codec::{Reader, StateError, Writer};
 
 type KeyAndValue = (Box<[u8]>, Box<[u8]>);
 
-/// See the module's documentation.
+/// The latest value of each key in a coordinator partition's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastValues {
     values: BTreeMap<Box<[u8]>, Box<[u8]>>,
@@ -18,7 +17,7 @@ pub struct LastValues {
 }
 
 impl LastValues {
-    /// Folds one record in.
+    /// Applies one record. A `None` value deletes the key.
     pub fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         let before = match value {
             Some(value) => {
@@ -32,37 +31,37 @@ impl LastValues {
         }
     }
 
-    /// A key's last value.
+    /// Returns the latest value of `key`.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.values.get(key).map(AsRef::as_ref)
     }
 
-    /// The keys that begin with `prefix`, and their values, in the order of the keys.
+    /// Iterates in key order over the entries whose keys start with `prefix`.
     pub fn with_prefix<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         let from = self.values.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         from.map(|(key, value)| (&**key, &**value)).take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// The keys after `key`, or all keys without one, and their values, in the order of the keys.
+    /// Iterates in key order over the entries after `key`, or over all entries if `key` is `None`.
     pub fn after(&self, key: Option<&[u8]>) -> impl Iterator<Item = (&[u8], &[u8])> {
         let from = key.map_or(Bound::Unbounded, Bound::Excluded);
         self.values.range::<[u8], _>((from, Bound::Unbounded)).map(|(key, value)| (&**key, &**value))
     }
 
-    /// The keys from `key` on, and their values, in the order of the keys.
+    /// Iterates in key order over the entries starting at `key`, inclusive.
     pub fn from<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
         let from = self.values.range::<[u8], _>((Bound::Included(key), Bound::Unbounded));
         from.map(|(key, value)| (&**key, &**value))
     }
 
-    /// Bytes of all keys and values.
+    /// Returns the total size of all keys and values, in bytes.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Writes everything.
+    /// Encodes all entries for a snapshot.
     pub fn write(&self, out: &mut Writer) {
         out.count(self.values.len());
         for (key, value) in &self.values {
@@ -73,10 +72,10 @@ impl LastValues {
         }
     }
 
-    /// Reads what [`LastValues::write`] wrote.
+    /// Decodes the output of [`LastValues::write`].
     ///
     /// # Errors
-    /// When the bytes are damaged.
+    /// Returns an error if the data is corrupt.
     pub fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         let count = from.count(8, "keys")?;
         let mut values: Vec<KeyAndValue> = Vec::with_capacity(count);
@@ -90,7 +89,7 @@ impl LastValues {
             bytes += size(key, value);
             values.push((key.into(), value.into()));
         }
-        // The keys are in order, so the tree is built from below, with full nodes.
+        // The keys are sorted, so the `BTreeMap` is bulk-built with full nodes.
         Ok(Self { values: values.into_iter().collect(), bytes })
     }
 }
@@ -143,7 +142,7 @@ mod tests {
             assert!(LastValues::read(&mut Reader::new(&bytes[..cut])).is_err(), "{cut}");
         }
         let twice = [0, 0, 0, 2, 0, 0, 0, 1, b'k', 0, 0, 0, 0, 0, 0, 0, 1, b'k', 0, 0, 0, 0];
-        assert!(LastValues::read(&mut Reader::new(&twice[..13])).is_err(), "one of two is missing");
+        assert!(LastValues::read(&mut Reader::new(&twice[..13])).is_err(), "the second entry is missing");
         assert_eq!(LastValues::read(&mut Reader::new(&twice)), Err(StateError::Invalid("order of keys")));
     }
 }

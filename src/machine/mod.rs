@@ -1,14 +1,10 @@
-//! The machines: each folds the committed entries of a Raft group into the group's state.
+//! The replicated state machines, which apply the committed entries of a Raft group to the group's state.
 //!
-//! Each partition of a topic has a [`partition::PartitionMachine`] (log start, producer state). The cluster's own group
-//! has a [`controller::Controller`] (topics, configs, brokers, ids). Work on a machine has two halves:
-//! - *decide*, on a partition's leader, or the broker that was asked to change the cluster: looks at the state, and at
-//!   proposed entries. It yields an entry to propose, or a typed refusal, and changes nothing.
-//! - *apply*, on every replica, in log order: folds a committed entry in. It uses no clock and no random numbers, so
-//!   that all replicas stay equal.
+//! Each topic partition has a [`partition::PartitionMachine`] (log start offset, producer state). The controller's Raft group has a [`controller::Controller`] (topics, configs, brokers, IDs). A state change has two phases:
+//! - *decide* runs on the partition's leader, or on the broker that received a request to change the cluster metadata. It reads the state and the proposed entries, and returns either an entry to propose or a typed error. It does not modify the state.
+//! - *apply* runs on every replica, in log order, and applies a committed entry. It uses neither clocks nor random numbers, so all replicas reach the same state.
 //!
-//! Invariant: the state depends on the applied entries alone, and `restore(snapshot())` equals it. Bytes of commands
-//! and snapshots are stable: numbered tags, a version in front, golden tests.
+//! Invariant: the state depends only on the applied entries, and `restore(snapshot())` reproduces it. The encodings of commands and snapshots are stable: they use numbered tags and a version prefix, and golden tests cover them.
 
 pub mod access;
 pub mod compaction;
@@ -31,94 +27,93 @@ use crate::sync::order;
 use state_codec::StateError;
 use transaction_state::TransactionMarks;
 
-/// The state of one Raft group.
+/// The replicated state machine of one Raft group.
 pub trait Machine: Send + 'static {
-    /// The place of the lock that guards this state.
+    /// The lock-order rank of the lock that guards this state machine.
     type Lock: order::Rank;
 
-    /// Folds a committed entry in. Called in index order, on every replica alike.
+    /// Applies a committed entry. Every replica calls this for the same entries, in index order.
     ///
     /// # Errors
-    /// Only when the entry is damaged, or a newer version of Ottla wrote it. The state is unchanged, and this replica
-    /// must stop: if it skipped the entry, it would differ from the others.
+    /// Returns an error only if the entry is corrupt or was written by a newer release. The state is then unchanged and the replica must stop, because skipping the entry would make it diverge from the other replicas.
     fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError>;
 
-    /// Whether the machine reads records, and does not only count them: it is given whole batches then.
+    /// Returns whether the state machine needs the contents of record batches. If so, `apply` receives whole batches instead of only their headers.
     fn reads_records(&self) -> bool {
         false
     }
 
-    /// The first offset that clients may read (0 for a machine whose log clients do not read).
+    /// Returns the log start offset, or 0 if clients do not read this group's log.
     fn log_start(&self) -> Offset {
         Offset(0)
     }
 
-    /// What transactions mean to readers.
+    /// Returns the transaction offsets that `read_committed` fetches depend on.
     fn transaction_marks(&self) -> TransactionMarks {
         TransactionMarks::default()
     }
 
-    /// Roughly the size of [`Machine::snapshot`], if it is large: the next snapshot waits for as many bytes of log.
+    /// Returns the approximate size of [`Machine::snapshot`] if it is large, and 0 otherwise. The next snapshot is deferred until the log has grown by this many bytes.
     fn snapshot_size_hint(&self) -> u64 {
         0
     }
 
-    /// The whole state, from which [`Machine::restore`] makes an equal machine. Equal states give equal bytes.
+    /// Serializes the whole state for [`Machine::restore`]. Equal states produce identical bytes.
     fn snapshot(&self) -> Bytes;
 
-    /// Restores the machine from its snapshot.
+    /// Restores the state machine from a snapshot.
     ///
     /// # Errors
-    /// When the bytes are damaged or of a newer version.
+    /// Returns an error if the snapshot is corrupt or was written by a newer release.
     fn restore(snapshot: &[u8]) -> Result<Self, MachineError>
     where
         Self: Sized;
 }
 
-/// A committed entry, as a machine sees it.
+/// A committed log entry that is passed to a state machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Committed<'a> {
-    /// Its place in the log.
+    /// The entry's term and index.
     pub id: LogId,
-    /// What it holds.
+    /// The entry's contents.
     pub payload: Payload<'a>,
 }
 
-/// What a committed entry holds.
+/// The contents of a committed entry.
 #[derive(Clone, Copy, Debug)]
 pub enum Payload<'a> {
-    /// A record batch that has its base offset.
+    /// A record batch whose base offset has been assigned.
     Records {
-        /// The batch's header, which is all that most machines need.
+        /// The batch header, which is all that most state machines need.
         header: &'a BatchHeader,
-        /// The whole batch, if it is a marker or the machine reads records.
+        /// The whole batch. Present if the batch is a transaction marker or the state machine reads records.
         batch: Option<&'a Bytes>,
     },
-    /// A command of this machine's own.
+    /// An encoded command that is specific to the state machine.
     Command(&'a [u8]),
-    /// Nothing: a new leader's first entry.
+    /// The no-op entry that a new leader appends first.
     Blank,
 }
 
-/// Why a machine cannot take in an entry or a snapshot.
+/// An error from applying an entry or restoring a snapshot.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MachineError {
-    /// A command cannot be read.
-    #[error("read command: {0}")]
+    /// A command cannot be decoded.
+    #[error("failed to decode a command: {0}")]
     Command(StateError),
-    /// A snapshot cannot be read.
-    #[error("read snapshot: {0}")]
+    /// A snapshot cannot be decoded.
+    #[error("failed to decode a snapshot: {0}")]
     Snapshot(StateError),
-    /// A coordinator's records cannot be read.
-    #[error("read a coordinator's records: {0}")]
+    /// A coordinator's records cannot be decoded.
+    #[error("failed to decode coordinator records: {0}")]
     Unreadable(String),
-    /// A record batch in a group that stores none.
-    #[error("a record batch in a group that stores none")]
+    /// The entry is a record batch, but this Raft group does not store records.
+    #[error("unexpected record batch in a Raft group that does not store records")]
     Records,
-    /// A control batch that is no marker.
+    /// The entry is a control batch that is not a transaction marker.
     #[error("an unknown control batch")]
     Control,
-    /// The machine panicked.
-    #[error("a bug of the broker's (see the panic in the log)")]
+    /// The state machine panicked.
+    #[error("internal broker error (see the panic in the log)")]
     Bug,
 }

@@ -1,6 +1,6 @@
-//! The machine of a topic's partition: where its log starts, its producers, their transactions, its compaction.
+//! The state machine of a topic partition, which tracks the log start offset, producers, transactions and compaction.
 //!
-//! Log start only moves forward, by replicated commands that retention and `DeleteRecords` propose.
+//! The log start offset only moves forward. Retention and `DeleteRecords` advance it by proposing replicated commands.
 
 use bytes::Bytes;
 
@@ -17,45 +17,44 @@ use crate::protocol::record::read_records;
 use crate::sync::order;
 
 const SNAPSHOT_VERSION: u8 = 1;
-/// A coordinator's version, which adds the last value of each key.
+/// The snapshot version for coordinator partitions, which adds the latest value of each key.
 const COORDINATOR_SNAPSHOT_VERSION: u8 = 2;
 
-/// The version of a partition that has had transactions, which takes a cluster of level 2.
+/// The snapshot version for partitions with transaction state. Requires cluster version 2.
 const TRANSACTIONS_SNAPSHOT_VERSION: u8 = 3;
-/// The version of a partition that was cleaned, which takes level 3. It has transactions, too.
+/// The snapshot version for compacted partitions, which also includes the transaction state. Requires cluster version 3.
 const COMPACTION_SNAPSHOT_VERSION: u8 = 4;
 
-/// The most bytes that a coordinator's batch may unpack to. Only brokers write such batches, and uncompressed.
+/// The maximum decompressed size of a batch in a coordinator partition. Only brokers write these batches, and they do not compress them.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
-/// Producer state up to this size is checkpointed however little was written: it costs no more than the sync.
+/// Producer state up to this size never defers a checkpoint, because writing it costs no more than the checkpoint's sync.
 const SMALL_STATE_BYTES: u64 = 16 << 10;
 
-// Tags of commands: stored, and so never reused.
+// Command tags are persisted and must never be reused.
 const LOG_START: u8 = 1;
 const EXPIRE_PRODUCERS: u8 = 2;
 const CLEAN: u8 = 3;
 const CLEANED: u8 = 4;
 
-/// The most producers that one [`Command::ExpireProducers`] names.
+/// The maximum number of producers in one [`Command::ExpireProducers`].
 pub const EXPIRED_MAX: usize = 10_000;
 
-/// What may be proposed to a partition besides records.
+/// A replicated command for a partition's state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Deletes the records below this offset, which must not lie past the high watermark. An offset below the present
-    /// log start changes nothing.
+    /// Advances the log start offset, which deletes the records below it. The offset must not exceed the high watermark. An offset below the current log start offset has no effect.
     LogStart(Offset),
-    /// Forgets idle producers.
+    /// Removes the state of idle producers.
     ExpireProducers(Vec<Expired>),
-    /// Has each replica clean its log.
+    /// Makes every replica run a compaction pass on its log.
     Clean(Cleaning),
-    /// Notes that all replicas had cleaned up to an offset at this time.
+    /// Records that all replicas had compacted up to the given offset at the given time.
     Cleaned(Offset, Timestamp),
 }
 
 impl Command {
-    /// The command's bytes, as they are stored.
+    /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         match self {
@@ -87,10 +86,10 @@ impl Command {
         }
     }
 
-    /// Reads a command's bytes.
+    /// Decodes a command.
     ///
     /// # Errors
-    /// When they are damaged, or the command is of a newer version.
+    /// Returns an error if the command is corrupt or was written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, StateError> {
         let mut from = Reader::new(bytes);
         let command = match from.u8("command")? {
@@ -116,63 +115,63 @@ impl Command {
     }
 }
 
-/// The state of a topic's partition.
+/// The state machine of a topic partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionMachine {
     log_start: Offset,
     producers: ProducerState,
-    /// Always empty in a coordinator's partition.
+    /// The transaction state, which is always empty in a coordinator partition.
     transactions: TransactionState,
     compaction: CompactionState,
-    /// The last value of each key, in a coordinator's partition.
+    /// The latest value of each key. Present only in a coordinator partition.
     values: Option<Box<LastValues>>,
 }
 
 impl PartitionMachine {
-    /// The machine of a coordinator's partition, which keeps the last value of each key.
+    /// Creates the state machine for a coordinator partition, which keeps the latest value of each key.
     #[must_use]
     pub fn coordinator() -> Self {
         Self { values: Some(Box::default()), ..Self::default() }
     }
 
-    /// The last value of each key, in a coordinator's partition.
+    /// Returns the latest value of each key, or `None` if this is not a coordinator partition.
     #[must_use]
     pub fn values(&self) -> Option<&LastValues> {
         self.values.as_deref()
     }
 
-    /// The first offset that clients may read.
+    /// Returns the log start offset, which is the first offset that clients may read.
     #[must_use]
     pub const fn log_start(&self) -> Offset {
         self.log_start
     }
 
-    /// The idempotent producers.
+    /// Returns the state of the partition's idempotent producers.
     #[must_use]
     pub const fn producers(&self) -> &ProducerState {
         &self.producers
     }
 
-    /// The transactions.
+    /// Returns the partition's transaction state.
     #[must_use]
     pub const fn transactions(&self) -> &TransactionState {
         &self.transactions
     }
 
-    /// The cleanings.
+    /// Returns the partition's compaction state.
     #[must_use]
     pub const fn compaction(&self) -> &CompactionState {
         &self.compaction
     }
 
-    /// The producers that may be forgotten once they are idle, each with the offset of its last batch or marker.
+    /// Returns the producers that may expire once they are idle, each with the offset of its last batch or marker.
     #[must_use]
     pub fn expirable(&self) -> Vec<(ProducerId, Offset)> {
         let plain = self.producers.last_batches().filter(|(id, _)| self.transactions.producer(*id).is_none());
         plain.chain(self.transactions.producers().filter_map(|(id, _)| Some((id, self.idle_since(id)?)))).collect()
     }
 
-    /// The offset of a producer's last batch or marker; `None` while it has an open transaction.
+    /// Returns the offset of a producer's last batch or marker, or `None` while the producer has an open transaction.
     fn idle_since(&self, id: ProducerId) -> Option<Offset> {
         match self.transactions.producer(id) {
             Some(producer) if producer.open.is_some() => None,
@@ -188,7 +187,7 @@ impl PartitionMachine {
         }
     }
 
-    /// For a planted bug: forgets which transactions were aborted.
+    /// Discards the list of aborted transactions. Used only by a planted bug.
     pub(crate) fn forget_aborted(&mut self) {
         self.transactions.forget_aborted();
     }
@@ -246,6 +245,7 @@ impl Machine for PartitionMachine {
             None if self.transactions.is_empty() => SNAPSHOT_VERSION,
             None => TRANSACTIONS_SNAPSHOT_VERSION,
         };
+
         let mut out = Writer::tagged(version);
         out.i64(self.log_start.0);
         self.producers.write(&mut out);
@@ -270,6 +270,7 @@ impl Machine for PartitionMachine {
                 COORDINATOR_SNAPSHOT_VERSION => true,
                 number => return Err(StateError::Newer { what: "version", number: number.into() }),
             };
+
             let log_start = Offset(from.i64("log start")?);
             let producers = ProducerState::read(&mut from)?;
             let values = if has_values { Some(Box::new(LastValues::read(&mut from)?)) } else { None };
@@ -288,13 +289,13 @@ impl Machine for PartitionMachine {
     }
 }
 
-/// Folds in a coordinator's records, or none of them if one cannot be read.
+/// Applies a batch of coordinator records to `values`. Applies nothing if any record cannot be decoded.
 fn fold(values: &mut LastValues, batch: &Bytes) -> Result<(), MachineError> {
     let unreadable = |error: &dyn std::fmt::Display| MachineError::Unreadable(error.to_string());
     let records = read_records(batch, UNPACKED_BYTES_MAX).map_err(|error| unreadable(&error))?;
     let records: Vec<_> = records.collect::<Result<_, _>>().map_err(|error| unreadable(&error))?;
     for record in records {
-        // A record without a key means nothing to a coordinator.
+        // Coordinators ignore records without a key.
         if let Some(key) = &record.key {
             values.put(key, record.value.as_deref());
         }

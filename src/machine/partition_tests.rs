@@ -61,9 +61,9 @@ fn compaction_keeps_its_bytes_in_commands_and_snapshots() {
         &[0; 8],       // log start
         &[0; 4],       // producers
         &[0; 4],       // producers with transactions
-        &[0; 12],      // from where aborts are listed, and how many
+        &[0; 12],      // start offset and count of the aborted transactions
         &cleaning,     // horizon, end, high watermark
-        &[0, 0, 0, 1], // times
+        &[0, 0, 0, 1], // number of compaction times
         &time,         // cleaned end, time
     ]
     .concat();
@@ -77,7 +77,7 @@ fn a_cleaning_whose_offsets_are_out_of_order_is_refused() {
     for offsets in [[-1, 2, 3], [3, 2, 3], [1, 4, 3]] {
         let [horizon, upto, high_watermark] = offsets.map(Offset);
         let bytes = Command::Clean(Cleaning { upto, horizon, high_watermark }).encode();
-        assert_eq!(Command::decode(&bytes), Err(StateError::Invalid("cleaning")));
+        assert_eq!(Command::decode(&bytes), Err(StateError::Invalid("compaction pass")));
     }
 }
 

@@ -1,14 +1,10 @@
-//! What a partition remembers of its idempotent producers (KIP-98), and how it judges their next batches.
+//! A partition's idempotent producer state (KIP-98), and the epoch and sequence checks for incoming batches.
 //!
-//! The state holds each producer's epoch and last [`BATCHES_KEPT`] batches, so that a batch that is sent again is
-//! answered with the offset that it already has. It is folded from batch headers alone, so it is equal on every
-//! replica, and can be rebuilt from the log.
+//! The state holds each producer's epoch and its last [`BATCHES_KEPT`] batches, so that a retried batch is acknowledged with its original offset. The state is derived only from batch headers, so it is identical on every replica and can be rebuilt from the log.
 //!
-//! [`ProducerState::decide`] judges a batch by this state and by an [`PendingBatches`] of batches that are proposed but
-//! not yet committed. It changes neither: the caller notes an accepted batch in the overlay when its place is known.
+//! [`ProducerState::decide`] validates a batch against this state and against [`PendingBatches`], an overlay of batches that are proposed but not yet committed. It modifies neither: the caller adds an accepted batch to the overlay once the batch's log position is known.
 //!
-//! Only a replicated command makes replicas forget a producer ([`Expired`]), never a clock. The leader's
-//! [`ExpiryWatch`] says when to propose one.
+//! Replicas expire a producer only through a replicated command ([`Expired`]), never based on their own clocks. The leader's [`ExpiryWatch`] determines when to propose that command.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,10 +13,10 @@ use super::state_codec::{Reader, StateError, Writer};
 use crate::ids::{LogId, Offset, ProducerEpoch, ProducerId, RaftIndex};
 use crate::protocol::batch::{BatchHeader, advance_sequence};
 
-/// Batches remembered of each producer: as many as a client may have in flight.
+/// The number of batches tracked per producer, which equals the number of batches that a client may have in flight.
 pub const BATCHES_KEPT: usize = 5;
 
-/// The sequences of one batch, and its offset.
+/// The sequence range and base offset of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Batch {
     first_sequence: i32,
@@ -37,17 +33,17 @@ impl Batch {
         self.first_sequence == header.base_sequence && self.last_sequence == header.last_sequence()
     }
 
-    /// Whether the batch of `header` directly follows this one.
+    /// Returns whether the batch described by `header` directly follows this batch in sequence.
     fn precedes(&self, header: &BatchHeader) -> bool {
         advance_sequence(self.last_sequence, 1) == header.base_sequence
     }
 }
 
-/// What is known of one producer. It always has a batch, since only a batch makes a producer known.
+/// The state of one producer. An entry is created by the producer's first batch, so it always has at least one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Producer {
     epoch: ProducerEpoch,
-    /// Oldest first; 1 to [`BATCHES_KEPT`].
+    /// The most recent batches, oldest first. Holds between 1 and [`BATCHES_KEPT`] entries.
     batches: VecDeque<Batch>,
 }
 
@@ -57,107 +53,107 @@ impl Producer {
     }
 }
 
-/// The decision about a batch.
+/// The result of validating a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Append it.
+    /// The batch is valid and should be appended.
     Append,
-    /// The log has it already: answer with its offset, once `depends_on` is applied.
+    /// The batch is already in the log. Respond with its original offset once `depends_on` is applied.
     Duplicate {
-        /// Its offset in the log.
+        /// The base offset of the original batch.
         base_offset: Offset,
-        /// The uncommitted entry that holds the batch; none when it is committed.
+        /// The uncommitted entry that holds the original batch, or `None` if that batch is committed.
         depends_on: Option<LogId>,
     },
-    /// Refuse it, once `depends_on` is applied: the refusal rests on that entry.
+    /// The batch is invalid. Reject it once `depends_on` is applied, because the rejection is based on that entry.
     Refuse {
-        /// Why.
+        /// The reason for the rejection.
         why: Refusal,
-        /// The uncommitted entry that the refusal rests on; none when it rests on committed state.
+        /// The uncommitted entry that the rejection is based on, or `None` if it is based only on committed state.
         depends_on: Option<LogId>,
     },
 }
 
-/// Why a batch of an idempotent producer is refused.
+/// The reason that an idempotent producer's batch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A batch is missing before this one (Kafka: `OUT_OF_ORDER_SEQUENCE_NUMBER`).
+    /// The batch does not continue the producer's sequence (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
     #[error(
         "Out of order sequence number for producer {producer}: {got} (incoming seq. number), {last} (current end sequence number)"
     )]
     OutOfOrder {
-        /// The producer.
+        /// The producer ID.
         producer: ProducerId,
-        /// The sequence that the batch starts at.
+        /// The batch's first sequence number.
         got: i32,
-        /// The last sequence that is known of this epoch.
+        /// The producer's last known sequence number in this epoch.
         last: i32,
     },
-    /// A new epoch that does not start at 0 (Kafka: `OUT_OF_ORDER_SEQUENCE_NUMBER`).
+    /// The first batch of a new epoch does not start at sequence 0 (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
     #[error(
         "Invalid sequence number for new epoch of producer {producer}: {epoch} (request epoch), {got} (seq. number)"
     )]
     NewEpochNotAtZero {
-        /// The producer.
+        /// The producer ID.
         producer: ProducerId,
         /// The new epoch.
         epoch: ProducerEpoch,
-        /// The sequence that the batch starts at.
+        /// The batch's first sequence number.
         got: i32,
     },
-    /// A newer instance of the producer has written (Kafka: `INVALID_PRODUCER_EPOCH`).
+    /// The producer has been fenced by a newer epoch (`INVALID_PRODUCER_EPOCH`).
     #[error("Epoch of producer {producer} is {got}, which is smaller than the last seen epoch {known}")]
     OldEpoch {
-        /// The producer.
+        /// The producer ID.
         producer: ProducerId,
         /// The batch's epoch.
         got: ProducerEpoch,
-        /// The newest epoch that has written.
+        /// The producer's latest epoch in this partition.
         known: ProducerEpoch,
     },
-    /// The marker of its transaction came first (Kafka: `INVALID_TXN_STATE`).
+    /// The batch arrived after the marker that ended its transaction (`INVALID_TXN_STATE`).
     #[error("The transaction of producer {producer} has ended")]
     TransactionEnded {
-        /// The producer.
+        /// The producer ID.
         producer: ProducerId,
     },
-    /// It does not belong to its producer's open transaction (Kafka: `INVALID_TXN_STATE`).
+    /// The producer has an open transaction that the batch does not belong to (`INVALID_TXN_STATE`).
     #[error("Producer {producer} has an open transaction, and the batch does not belong to it")]
     InTransaction {
-        /// The producer.
+        /// The producer ID.
         producer: ProducerId,
     },
 }
 
-/// The producers of one partition.
+/// The idempotent producer state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerState {
     producers: BTreeMap<ProducerId, Producer>,
 }
 
-/// A producer to forget, unless it has written since: `last` must still be its last batch.
+/// Identifies an idle producer to expire. The expiration is skipped if the producer has written again since `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expired {
-    /// The producer.
+    /// The producer ID.
     pub producer: ProducerId,
-    /// Base offset of its last batch when it was found idle.
+    /// The base offset of the producer's last batch at the time that it was found to be idle.
     pub last: Offset,
 }
 
 impl ProducerState {
-    /// Number of producers that are known.
+    /// Returns the number of tracked producers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// Whether no producer is known.
+    /// Returns whether no producers are tracked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
-    /// The epoch of a producer's last batch, committed or proposed, and the next sequence; none if it is unknown.
+    /// Returns a producer's current epoch and next expected sequence number, taking proposed batches into account. Returns `None` for an unknown producer.
     #[must_use]
     pub fn expected(&self, overlay: &PendingBatches, producer: ProducerId) -> Option<(ProducerEpoch, i32)> {
         let pending = overlay.producers.get(&producer).and_then(VecDeque::back);
@@ -168,8 +164,7 @@ impl ProducerState {
         Some((epoch, advance_sequence(last.last_sequence, 1)))
     }
 
-    /// Decides about a client's batch, given the batches in `overlay` that are proposed but not yet committed. A batch
-    /// without a producer is always appended.
+    /// Validates a client's batch against the committed state and the proposed but uncommitted batches in `overlay`. A batch without a producer ID is always accepted.
     #[must_use]
     pub fn decide(&self, overlay: &PendingBatches, header: &BatchHeader) -> Verdict {
         if !header.has_producer() {
@@ -180,13 +175,14 @@ impl ProducerState {
         let committed = self.producers.get(&id);
         let pending = overlay.producers.get(&id);
 
-        // An answer rests on the producer's newest batch. Proposed batches are newer than committed ones.
+        // Validate against the producer's newest batch. Proposed batches are newer than committed ones.
         let (known_epoch, last, depends_on) = match (pending.and_then(VecDeque::back), committed) {
             (Some(pending), _) => (pending.epoch, pending.batch, Some(pending.id)),
             (None, Some(producer)) => (producer.epoch, *producer.last(), None),
-            // The producer is new or has expired. Kafka takes any sequence then.
+            // The producer is new or has expired. Kafka accepts any sequence number in this case.
             (None, None) => return Verdict::Append,
         };
+
         let refuse = |why| Verdict::Refuse { why, depends_on };
         if epoch < known_epoch {
             return refuse(Refusal::OldEpoch { producer: id, got: epoch, known: known_epoch });
@@ -197,6 +193,7 @@ impl ProducerState {
                 got => refuse(Refusal::NewEpochNotAtZero { producer: id, epoch, got }),
             };
         }
+
         if let Some(duplicate) = find_duplicate(committed, pending, epoch, header) {
             return duplicate;
         }
@@ -207,11 +204,12 @@ impl ProducerState {
         }
     }
 
-    /// Folds in a committed batch that has its base offset.
+    /// Applies a committed batch whose base offset has been assigned.
     pub fn apply(&mut self, header: &BatchHeader) {
         if !header.has_producer() || header.is_control() {
             return;
         }
+
         let epoch = ProducerEpoch(header.producer_epoch);
         let batch = Batch::of(header, Offset(header.base_offset));
         let producer = self
@@ -227,7 +225,7 @@ impl ProducerState {
         producer.batches.push_back(batch);
     }
 
-    /// Forgets idle producers.
+    /// Removes the given idle producers, skipping any that have written since they were found to be idle.
     pub fn expire(&mut self, expired: &[Expired]) {
         for Expired { producer, last } in expired {
             if self.producers.get(producer).is_some_and(|known| known.last().base_offset == *last) {
@@ -236,23 +234,23 @@ impl ProducerState {
         }
     }
 
-    /// The base offset of a producer's last batch.
+    /// Returns the base offset of a producer's last batch.
     #[must_use]
     pub fn last_batch(&self, id: ProducerId) -> Option<Offset> {
         self.producers.get(&id).map(|producer| producer.last().base_offset)
     }
 
-    /// Each producer with its epoch and the sequence of its last record, by id.
+    /// Iterates in ID order over each producer's ID, epoch and last sequence number.
     pub fn last_sequences(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch, i32)> {
         self.producers.iter().map(|(id, producer)| (*id, producer.epoch, producer.last().last_sequence))
     }
 
-    /// Each producer with the base offset of its last batch, by id.
+    /// Iterates in ID order over each producer's ID and the base offset of its last batch.
     pub fn last_batches(&self) -> impl Iterator<Item = (ProducerId, Offset)> + '_ {
         self.producers.iter().map(|(id, producer)| (*id, producer.last().base_offset))
     }
 
-    /// Writes the state, as part of a snapshot.
+    /// Encodes the producer state for a snapshot.
     pub fn write(&self, out: &mut Writer) {
         out.count(self.producers.len());
         for (id, producer) in &self.producers {
@@ -267,17 +265,17 @@ impl ProducerState {
         }
     }
 
-    /// Roughly the size of what [`ProducerState::write`] writes, with two batches for each producer.
+    /// Estimates the size of the output of [`ProducerState::write`], assuming two batches per producer.
     pub(super) fn snapshot_bytes(&self) -> u64 {
         43 * self.producers.len() as u64
     }
 
-    /// Reads what [`ProducerState::write`] wrote.
+    /// Decodes the output of [`ProducerState::write`].
     ///
     /// # Errors
-    /// When the bytes are damaged.
+    /// Returns an error if the data is corrupt.
     pub fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
-        /// Id, epoch, number of batches and one batch.
+        /// The minimum encoded size of a producer: ID, epoch, batch count and one batch.
         const PRODUCER_BYTES: usize = 8 + 2 + 1 + 16;
         let mut producers = BTreeMap::new();
         for _ in 0..from.count(PRODUCER_BYTES, "producers")? {
@@ -296,14 +294,14 @@ impl ProducerState {
                 });
             }
             if producers.insert(id, Producer { epoch, batches }).is_some() {
-                return Err(StateError::Invalid("producer: twice"));
+                return Err(StateError::Invalid("producer: duplicate ID"));
             }
         }
         Ok(Self { producers })
     }
 }
 
-/// Finds the batch of the same epoch that `header` repeats. The newest match counts, since sequences wrap around.
+/// Finds the batch in the same epoch that `header` duplicates. Searches newest first, because sequence numbers wrap around.
 fn find_duplicate(
     committed: Option<&Producer>,
     pending: Option<&VecDeque<Pending>>,
@@ -320,7 +318,7 @@ fn find_duplicate(
         .map(|(batch, depends_on)| Verdict::Duplicate { base_offset: batch.base_offset, depends_on })
 }
 
-/// A proposed batch, at the place in the log that was predicted for it.
+/// A proposed batch and its predicted position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Pending {
     id: LogId,
@@ -328,32 +326,30 @@ struct Pending {
     batch: Batch,
 }
 
-/// The batches that a leader has proposed and the machine has not applied yet.
+/// The batches that the leader has proposed but the state machine has not applied yet.
 ///
-/// Each must be appended at its predicted place. If one is not, all decisions that rest on it are void, and the overlay
-/// is emptied ([`PendingBatches::clear`]).
+/// Each batch must be appended at its predicted log position. Otherwise all decisions based on that batch are invalid and the overlay is cleared ([`PendingBatches::clear`]).
 ///
-/// Invariant: places strictly ascend, over all producers and for each of them.
+/// Invariant: log positions are strictly increasing, both overall and per producer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PendingBatches {
     producers: BTreeMap<ProducerId, VecDeque<Pending>>,
-    /// The index and producer of each batch, in log order.
+    /// The Raft index and producer ID of each batch, in log order.
     order: VecDeque<(RaftIndex, ProducerId)>,
 }
 
 impl PendingBatches {
-    /// Notes a batch that [`ProducerState::decide`] has accepted, with its predicted place. A batch without a producer
-    /// is left out.
+    /// Adds a batch that [`ProducerState::decide`] has accepted, at its predicted log position. Batches without a producer ID are ignored.
     ///
     /// # Panics
-    /// When the place is not behind the last one: proposals are made in log order.
+    /// Panics if `id` is not after the previously added position. Batches must be proposed in log order.
     pub fn note(&mut self, id: LogId, base_offset: Offset, header: &BatchHeader) {
         if !header.has_producer() || header.is_control() {
             return;
         }
         let producer = ProducerId(header.producer_id);
         if let Some((last, _)) = self.order.back() {
-            assert!(*last < id.index, "proposals are noted in log order: {} after {last}", id.index);
+            assert!(*last < id.index, "proposals must be added in log order: {} after {last}", id.index);
         }
         self.order.push_back((id.index, producer));
         let batch = Batch::of(header, base_offset);
@@ -361,10 +357,10 @@ impl PendingBatches {
         self.producers.entry(producer).or_default().push_back(pending);
     }
 
-    /// Drops the batches up to and including `index`, which the machine has applied.
+    /// Removes the batches up to and including `index`, which the state machine has applied.
     pub fn applied(&mut self, index: RaftIndex) {
         while let Some((_, producer)) = self.order.pop_front_if(|(first, _)| *first <= index) {
-            let pending = self.producers.get_mut(&producer).expect("noted under its producer");
+            let pending = self.producers.get_mut(&producer).expect("every pending batch has a producer entry");
             pending.pop_front();
             if pending.is_empty() {
                 self.producers.remove(&producer);
@@ -372,36 +368,38 @@ impl PendingBatches {
         }
     }
 
-    /// Forgets everything, because a proposal did not get its predicted place.
+    /// Removes all batches. Called when a proposal was not appended at its predicted position.
     pub fn clear(&mut self) {
         self.producers.clear();
         self.order.clear();
     }
 
-    /// Number of proposed batches that are not applied yet.
+    /// Returns the number of proposed batches that have not been applied yet.
     #[must_use]
     pub fn len(&self) -> usize {
         self.order.len()
     }
 
-    /// Whether all proposed batches are applied.
+    /// Returns whether all proposed batches have been applied.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.order.is_empty()
     }
 }
 
-/// The leader's watch over idle producers, by the caller's monotonic clock. A new leader starts a new watch: each
-/// producer gets its full time again, and none is forgotten early because clocks differ.
+/// Tracks on the leader how long each producer has been idle, using the caller's monotonic clock.
+///
+/// A new leader starts with an empty tracker, which restarts every producer's idle time. Clock skew between brokers therefore cannot expire a producer early.
 #[derive(Clone, Debug, Default)]
 pub struct ExpiryWatch {
-    /// Last batch of each producer, and when it was first seen.
+    /// The offset of each producer's last batch, and the time at which that offset was first observed.
     seen: BTreeMap<ProducerId, (Offset, Duration)>,
 }
 
 impl ExpiryWatch {
-    /// Returns at most `limit` producers that have written nothing for `idle`, to be proposed for expiry.
-    /// `last_batches` names all producers. Those that are still there at the next look are returned again.
+    /// Returns up to `limit` producers that have not written for at least `idle`, so that the caller can propose their expiration.
+    ///
+    /// `last_batches` must list all producers. An idle producer is returned again by later calls until it has been expired.
     pub fn look(
         &mut self,
         last_batches: impl IntoIterator<Item = (ProducerId, Offset)>,

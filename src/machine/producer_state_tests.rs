@@ -41,7 +41,7 @@ fn decide(state: &ProducerState, header: &BatchHeader) -> Verdict {
 fn refused(verdict: Verdict) -> Refusal {
     match verdict {
         Verdict::Refuse { why, .. } => why,
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
 }
 
@@ -69,7 +69,7 @@ fn an_exact_duplicate_of_the_last_five_gets_its_first_offset() {
         let expected = Verdict::Duplicate { base_offset: Offset(batch.base_offset), depends_on: None };
         assert_eq!(decide(&state, &at(*batch, 0)), expected);
     }
-    // The oldest of the six is forgotten, and half a batch is no duplicate.
+    // The oldest of the six batches is no longer tracked, and a partial overlap does not count as a duplicate.
     assert!(matches!(refused(decide(&state, &batches[0])), Refusal::OutOfOrder { .. }));
     assert!(matches!(refused(decide(&state, &header(1, 0, 50, 5))), Refusal::OutOfOrder { .. }));
 }
@@ -138,7 +138,7 @@ fn an_undecided_epoch_fences_too() {
     assert!(
         matches!(verdict, Verdict::Refuse { why: Refusal::OldEpoch { .. }, depends_on: Some(entry) } if entry == id(3))
     );
-    // A duplicate of the fenced epoch is refused as well, as Kafka does.
+    // As in Kafka, a duplicate from the fenced epoch is also rejected.
     assert!(matches!(refused(state.decide(&overlay, &header(1, 0, 0, 10))), Refusal::OldEpoch { .. }));
 }
 
@@ -174,7 +174,7 @@ fn only_a_producer_that_stayed_idle_expires() {
     assert_eq!(watch.look(state.last_batches(), hour * 2, day, 10), []);
     let expired = watch.look(state.last_batches(), hour + day, day, 10);
     assert_eq!(expired, [Expired { producer: ProducerId(1), last: Offset(10) }]);
-    // The producer writes after all, before the proposal is applied.
+    // The producer writes again before the expiration command is applied.
     state.apply(&at(header(1, 0, 1, 1), 13));
     state.expire(&expired);
     assert_eq!(state.len(), 2);
@@ -189,8 +189,7 @@ fn batches() -> impl Strategy<Value = Vec<BatchHeader>> {
 }
 
 proptest! {
-    /// What clients see of a log in which every batch goes through `decide`, applied late: no batch twice, none
-    /// missing.
+    /// If every batch is validated by `decide`, the log has no duplicate or missing sequence numbers, even when batches are applied late.
     #[test]
     fn decided_sequences_have_no_gap_and_no_duplicate(batches in batches(), lag in 0..8usize) {
         let (mut state, mut overlay) = (ProducerState::default(), PendingBatches::default());

@@ -1,8 +1,6 @@
-//! The seam between a kind of coordinator, such as that of consumer groups, and the runtime that all kinds share.
+//! The interface between a specific coordinator, such as the group coordinator, and the runtime that all coordinators share.
 //!
-//! A *shard* is what a coordinator has in memory for one partition. The partition's leader reads it from committed
-//! records ([`Loading`]) and has it decide ([`Shard`]). The records and answers of a decision are its [`Effects`]: the
-//! runtime commits the records, and sends the answers after that. If a commit fails, the shard is read again.
+//! A *shard* is a coordinator's in-memory state for one partition. The partition's leader loads the shard from the committed records ([`Loading`]) and passes requests to it ([`Shard`]). Requests are handled in rounds, and each round produces records and responses ([`Effects`]). The runtime commits the records and then sends the responses. If a commit fails, the shard is reloaded.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -12,95 +10,93 @@ use super::last_values::LastValues;
 use crate::ids::Timestamp;
 use crate::protocol::value::Text;
 
-/// What a coordinator has in memory for one partition.
+/// A coordinator's in-memory state for one partition.
 pub trait Shard: Sized + Send + 'static {
-    /// The answers to its clients.
+    /// The type of the coordinator's responses.
     type Answer: Send + 'static;
-    /// What it needs besides its records: limits, and what it may look up.
+    /// The shard's configuration and dependencies, such as limits and metadata lookups.
     type Setup: Clone + Send + Sync + 'static;
-    /// What is read for it from committed records.
+    /// The loader that reads the shard's state from the committed records.
     type Loading: Loading;
 
-    /// Makes a shard of what was read. Returns it, and what could not be read, in words for the operator: that stays
-    /// stored.
+    /// Creates a shard from the loaded state. Also returns an operator-facing description of each unreadable record. Unreadable records stay in storage.
     fn new(loaded: Self::Loading, setup: Self::Setup) -> (Self, Vec<String>);
 
-    /// When [`Shard::expire`] has something to do.
+    /// Returns the earliest deadline that [`Shard::expire`] has to handle.
     fn next_deadline(&self) -> Option<Moment>;
 
-    /// Does what was due by `heard_until`. All requests that came until then are decided: a client whose
-    /// heartbeat still waits for its turn does not expire.
+    /// Handles all deadlines up to `heard_until`. All requests received before that time have been processed, so a client does not time out while its heartbeat is still queued.
     fn expire(&mut self, now: Now, heard_until: Moment, out: &mut Effects<Self::Answer>);
 
-    /// Ends a turn: adds the records of what has changed in it.
+    /// Ends a round of requests by appending the records for the state that changed during the round.
     fn end_turn(&mut self, out: &mut Effects<Self::Answer>);
 }
 
-/// The records of a shard that are being read, in steps: there may be millions. They do not change meanwhile.
+/// Loads a shard's records incrementally, since there may be millions of them. The records do not change during loading.
 pub trait Loading: Send + 'static {
-    /// Begins to read. All timeouts begin anew at `now`.
+    /// Starts loading. All timeouts restart at `now`.
     fn new(now: Now) -> Self;
 
-    /// Reads up to `records_max` records. Returns `false` if these were the last.
+    /// Loads up to `records_max` records. Returns `false` once all records are loaded.
     fn go_on(&mut self, values: &LastValues, records_max: usize) -> bool;
 }
 
-/// The coordinator's monotonic time: milliseconds since it began.
+/// A point in the coordinator's monotonic time, in milliseconds since the coordinator started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(pub u64);
 
 impl Moment {
-    /// Returns the point `ms` milliseconds later.
+    /// Returns the time `ms` milliseconds later.
     #[must_use]
     pub const fn after(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
     }
 }
 
-/// The number of a request that waits for its answer.
+/// Identifies a request that is waiting for its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// The present.
+/// The current time on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
-    /// The monotonic time, for timeouts.
+    /// The monotonic time, used for timeouts.
     pub moment: Moment,
-    /// The time of day, for retention and operators.
+    /// The wall-clock time, used for retention and for timestamps shown to operators.
     pub wall: Timestamp,
 }
 
-/// A record of a coordinator's partition.
+/// A record in a coordinator partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The key, with its version.
+    /// The encoded key, including its version prefix.
     pub key: Bytes,
-    /// The value, with its version; `None` deletes the key.
+    /// The encoded value, including its version prefix. `None` is a tombstone.
     pub value: Option<Bytes>,
 }
 
 impl Record {
-    /// The bytes of key and value.
+    /// Returns the combined size of the key and value, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 }
 
-/// The effects of a turn's decisions: records to commit, and answers to send once they are committed.
+/// The output of one round of decisions: records to commit, and responses to send once those records are committed.
 #[derive(Debug)]
 pub struct Effects<A> {
     /// The records to commit together.
     pub records: Vec<Record>,
-    /// Which request gets which answer.
+    /// The responses, each with the ticket of its request.
     pub answers: Vec<(Ticket, A)>,
-    /// Whether the records end a transaction, and so may use the space that a full disk keeps in reserve.
+    /// Whether the records end a transaction, which allows them to use the reserved space on a full disk.
     pub may_use_reserve: bool,
-    /// The names of changed things that are one large record each. It is written once, at the end of the turn
-    /// ([`Shard::end_turn`]).
+    /// The IDs of the changed groups or transactions that are each stored as one large record. Each record is written once, at the end of the round ([`Shard::end_turn`]).
     changed: BTreeSet<Text>,
-    /// The approximate size of their records: of all, and of the largest.
+    /// The approximate total size of the records for `changed`.
     changed_bytes: usize,
+    /// The approximate size of the largest record for `changed`.
     changed_bytes_max: usize,
 }
 
@@ -119,7 +115,7 @@ impl<A> Default for Effects<A> {
 }
 
 impl<A> Effects<A> {
-    /// Notes that something has changed whose record is written at the end of the turn. `bytes` returns its size.
+    /// Marks `name` as changed, so that its record is written at the end of the round. `bytes` estimates the size of that record.
     pub(super) fn changes(&mut self, name: &Text, bytes: impl FnOnce() -> usize) {
         if !self.changed.contains(name) {
             self.changed.insert(name.clone());
@@ -129,14 +125,13 @@ impl<A> Effects<A> {
         }
     }
 
-    /// Takes the names of what has changed.
+    /// Returns the IDs that were marked as changed, and clears the set.
     pub(super) fn take_changed(&mut self) -> BTreeSet<Text> {
         (self.changed_bytes, self.changed_bytes_max) = (0, 0);
         std::mem::take(&mut self.changed)
     }
 
-    /// Keeps the last record of each key. Values come before tombstones: a group that moves to other keys, because
-    /// it changes its protocol, stays stored if only a part is committed.
+    /// Keeps only the last record for each key, and moves tombstones to the end. A group that moves to different keys during a protocol migration then stays persisted even if only some of the records are committed.
     pub(super) fn keep_last_records(&mut self) {
         let mut later = HashSet::with_capacity(self.records.len());
         self.records.reverse();
@@ -145,19 +140,19 @@ impl<A> Effects<A> {
         self.records.sort_by_key(|record| record.value.is_none());
     }
 
-    /// Whether there is nothing to commit.
+    /// Returns whether there is nothing to commit.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.records.is_empty() && self.changed.is_empty()
     }
 
-    /// The approximate size of the changed records without the largest, which may change further at no cost.
+    /// Returns the approximate size of the changed records, excluding the largest one. Further changes to that record cost nothing, because it is written only once per round.
     #[must_use]
     pub const fn changed_bytes(&self) -> usize {
         self.changed_bytes - self.changed_bytes_max
     }
 
-    /// Answers `ticket` once all records so far are committed.
+    /// Queues a response to `ticket`, to be sent once all records added so far are committed.
     pub fn answer(&mut self, ticket: Ticket, answer: impl Into<A>) {
         self.answers.push((ticket, answer.into()));
     }

@@ -1,8 +1,8 @@
-//! Topic configs: which exist, what values they take, and which value applies.
+//! Topic config definitions, validation and precedence.
 //!
-//! Names, types, defaults and limits are Kafka 4.3's, so that every tool finds the config that it sets. Configs without
-//! effect here are accepted, and say so. Values are kept as the text that was set. The first of these applies: the
-//! topic's value, the broker's dynamic one, the cluster-wide dynamic one, the one in the broker's file, the default.
+//! Names, types, defaults and limits match Kafka 4.3, so that existing tools can set every config that they expect. Configs that have no effect in Ottla are accepted and documented as such. Values are stored as the strings that were set.
+//!
+//! The order of precedence is: topic config, dynamic per-broker config, dynamic cluster-wide default, the broker's config file, built-in default.
 
 mod table;
 
@@ -12,15 +12,15 @@ use crate::machine::compaction::CompactionConfig;
 use crate::protocol::batch::BATCH_BYTES_MAX;
 pub use table::DEFINITIONS;
 
-/// Configs set, by name.
+/// Config values, keyed by config name.
 pub type Values = BTreeMap<String, String>;
 
-/// The largest size of a batch, by the broker's name.
+/// The name of the broker config for the maximum batch size.
 const MESSAGE_BYTES: &str = "message.max.bytes";
-/// How long records are kept, by the broker's name.
+/// The name of the broker config for the retention time.
 const RETENTION_MS: &str = "log.retention.ms";
 
-/// The longest value that is stored, in bytes.
+/// The maximum length of a config value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 32_767;
 
 /// The type of a config's value.
@@ -28,20 +28,20 @@ pub const VALUE_BYTES_MAX: usize = 32_767;
 pub enum Kind {
     /// `true` or `false`.
     Boolean,
-    /// Text.
+    /// A string.
     String,
-    /// A 32-bit number.
+    /// A 32-bit integer.
     Int,
-    /// A 64-bit number.
+    /// A 64-bit integer.
     Long,
-    /// A decimal number.
+    /// A floating-point number.
     Double,
-    /// Text, with commas between its parts.
+    /// A comma-separated list.
     List,
 }
 
 impl Kind {
-    /// Kafka's number for the type in `DescribeConfigs`.
+    /// Returns the type's code in `DescribeConfigs` responses.
     #[must_use]
     pub const fn code(self) -> i8 {
         match self {
@@ -66,100 +66,100 @@ impl Kind {
     }
 }
 
-/// Which values of its type a config takes.
+/// A constraint on the values that a config accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validator {
-    /// All.
+    /// Any value of the config's type.
     Any,
-    /// Numbers from this one.
+    /// An integer that is at least the given minimum.
     AtLeast(i64),
-    /// Numbers from the first to the second.
+    /// An integer in the given inclusive range.
     Between(i64, i64),
-    /// Decimals from 0 to 1.
+    /// A number between 0 and 1.
     Ratio,
-    /// -1, or 1 to 9.
+    /// A gzip compression level: -1, or 1 to 9.
     GzipLevel,
-    /// One of these.
+    /// One of the given strings.
     OneOf(&'static [&'static str]),
-    /// Any number of these.
+    /// A list whose items are all among the given strings.
     ListOf(&'static [&'static str]),
-    /// `*`, or pairs of partition:broker.
+    /// A throttled replica list: `*`, or `partition:broker` pairs.
     Throttled,
 }
 
-/// One topic config.
+/// The definition of a topic config.
 #[derive(Clone, Copy, Debug)]
 pub struct Definition {
-    /// Its name on a topic.
+    /// The topic config name.
     pub name: &'static str,
-    /// Its name on a broker, where it sets the default for topics.
+    /// The name of the broker config that sets the default for this topic config, if there is one.
     pub broker_name: Option<&'static str>,
-    /// Whether the broker's config has the same default. Otherwise it has none, and the topic's default applies.
+    /// Whether the broker config also has `default` as its default. If not, the broker config has no default and the topic config's default applies.
     pub broker_default: bool,
-    /// Its type.
+    /// The value type.
     pub kind: Kind,
-    /// Its default, as text.
+    /// The default value, as a string.
     pub default: &'static str,
-    /// The values that it takes.
+    /// The constraint on accepted values.
     pub valid: Validator,
-    /// What it does, for people.
+    /// The documentation that `DescribeConfigs` returns.
     pub doc: &'static str,
 }
 
-/// Why a value is refused (Kafka: `INVALID_CONFIG`), in Kafka's words.
+/// A config validation error (`INVALID_CONFIG`). The messages match Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// There is no such topic config.
     #[error("Unknown topic config name: {0}")]
     UnknownName(String),
-    /// The text is no value of the type.
+    /// The value cannot be parsed as the config's numeric type.
     #[error("Invalid value {value} for configuration {name}: Not a number of type {kind}")]
     NotANumber {
-        /// The config.
+        /// The config name.
         name: &'static str,
-        /// What was given.
+        /// The rejected value.
         value: String,
-        /// The type's name.
+        /// The name of the expected type.
         kind: &'static str,
     },
-    /// A value outside the limits.
+    /// The value violates the config's constraint.
     #[error("Invalid value {value} for configuration {name}: {must}")]
     Value {
-        /// The config.
+        /// The config name.
         name: &'static str,
-        /// What was given.
+        /// The rejected value.
         value: String,
-        /// What it must be.
+        /// A description of the constraint.
         must: String,
     },
-    /// An empty part of a list.
+    /// A list contains an empty item.
     #[error("Configuration '{0}' values must not be empty.")]
     EmptyPart(&'static str),
-    /// The value is longer than what is stored.
+    /// The value exceeds the maximum length.
     #[error(
         "The configuration value cannot be added because it exceeds the maximum value size of {VALUE_BYTES_MAX} bytes."
     )]
     TooLong,
-    /// Tiered storage, which Ottla lacks.
+    /// The topic enables tiered storage, which Ottla does not support.
     #[error(
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
     )]
     Tiered,
-    /// Two values that exclude each other.
+    /// The minimum compaction lag is greater than the maximum compaction lag.
     #[error("conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})")]
     CompactionLag {
-        /// min.compaction.lag.ms.
+        /// The value of `min.compaction.lag.ms`.
         min: i64,
-        /// max.compaction.lag.ms.
+        /// The value of `max.compaction.lag.ms`.
         max: i64,
     },
 }
 
 impl Definition {
-    /// Checks a value by itself.
+    /// Validates a value against this definition, independently of other configs.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// Returns the reason that the value is invalid.
     pub fn check(&self, value: &str) -> Result<(), Invalid> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(Invalid::TooLong);
@@ -179,10 +179,10 @@ impl Definition {
         }
     }
 
-    /// Checks a new value. Its limits are stricter: a stored batch size above them stays, and counts as the largest.
+    /// Validates a value that is being set, which is stricter than validating a stored value. For example, an oversized maximum batch size is rejected here, while one that is already stored is kept and capped at the limit.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// Returns the reason that the value is invalid.
     pub fn check_new(&self, value: &str) -> Result<(), Invalid> {
         self.check(value)?;
         let is_size = self.broker_name == Some(MESSAGE_BYTES);
@@ -193,14 +193,15 @@ impl Definition {
             );
             return Err(self.must(value.trim(), must));
         }
-        // A topic may have 0. On a broker it would empty all topics, and Kafka's brokers refuse it, too.
+
+        // A retention time of 0 is valid on a topic. As a broker default it would empty all topics, and Kafka rejects it too.
         if self.name == RETENTION_MS && value.trim().parse::<i64>() == Ok(0) {
-            return Err(self.must(value.trim(), "Value must be at least 1, or -1: for ever"));
+            return Err(self.must(value.trim(), "Value must be at least 1, or -1 for no limit"));
         }
         Ok(())
     }
 
-    /// Whether the value is a list, so that parts can be added and removed.
+    /// Returns whether the config is a list, which supports the APPEND and SUBTRACT operations.
     #[must_use]
     pub fn is_list(&self) -> bool {
         self.kind == Kind::List
@@ -232,7 +233,7 @@ impl Definition {
 
     fn check_ratio(&self, value: &str) -> Result<(), Invalid> {
         let number: f64 = value.parse().map_err(|_| self.not_a_number(value))?;
-        // Written so that NaN, which compares with nothing, is refused.
+        // A range check also rejects NaN, for which every comparison is false.
         if (0.0..=1.0).contains(&number) {
             return Ok(());
         }
@@ -266,13 +267,13 @@ impl Definition {
     }
 }
 
-/// Escapes characters that cannot be seen in a message.
+/// Escapes non-printable characters so that they are visible in an error message.
 fn escape_invisible(text: &str) -> String {
     let is_seen = |c: char| c == ' ' || c.is_ascii_graphic() || c.escape_debug().len() == 1;
     text.chars().map(|c| if is_seen(c) { c.to_string() } else { c.escape_debug().to_string() }).collect()
 }
 
-/// The parts of a list; an empty one has none.
+/// Splits a comma-separated list into trimmed items. A blank string yields no items.
 pub fn parts(list: &str) -> impl Iterator<Item = &str> {
     let list = list.trim();
     (!list.is_empty()).then(|| list.split(',').map(str::trim)).into_iter().flatten()
@@ -283,29 +284,30 @@ fn is_partition_and_broker(part: &str) -> bool {
     part.split_once(':').is_some_and(|(partition, broker)| number(partition) && number(broker))
 }
 
-/// The topic config of that name.
+/// Returns the definition of the topic config with the given name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Definition> {
     // The table is sorted by name, which a test checks.
     DEFINITIONS.binary_search_by(|definition| definition.name.cmp(name)).ok().map(|at| &DEFINITIONS[at])
 }
 
-/// The topic config whose default a broker's config of that name sets.
+/// Returns the definition of the topic config whose default is set by the broker config `name`.
 #[must_use]
 pub fn find_by_broker_name(name: &str) -> Option<&'static Definition> {
     DEFINITIONS.iter().find(|definition| definition.broker_name == Some(name))
 }
 
-/// Checks all configs of a topic: each by itself, then those that must fit each other.
+/// Validates all configs of a topic, first individually and then for conflicts with each other.
 ///
 /// # Errors
-/// The first thing that is wrong, by name.
+/// Returns the first validation error, in config name order.
 pub fn check_topic(values: &Values) -> Result<(), Invalid> {
     for (name, value) in values {
         find(name).ok_or_else(|| Invalid::UnknownName(escape_invisible(name)))?.check(value)?;
     }
+
     let number = |name: &str| {
-        let definition = find(name).expect("a name of the table");
+        let definition = find(name).expect("the config is defined");
         let value = values.get(name).map_or(definition.default, String::as_str);
         value.trim().parse::<i64>().expect("checked above")
     };
@@ -319,23 +321,23 @@ pub fn check_topic(values: &Values) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Where a value comes from, with Kafka's numbers in `DescribeConfigs`.
+/// The source of a config value, as reported by `DescribeConfigs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// Set on the topic.
     Topic,
-    /// Set on the broker at run time.
+    /// Set dynamically on the broker.
     DynamicBroker,
-    /// Set for all brokers at run time.
+    /// Set dynamically as the cluster-wide default.
     DynamicDefaultBroker,
-    /// In the broker's file.
+    /// Set in the broker's config file.
     StaticBroker,
-    /// Set nowhere.
+    /// The built-in default.
     Default,
 }
 
 impl Source {
-    /// Kafka's number.
+    /// Returns the source's code in `DescribeConfigs` responses.
     #[must_use]
     pub const fn code(self) -> i8 {
         match self {
@@ -348,30 +350,29 @@ impl Source {
     }
 }
 
-/// The values that apply where a topic sets none, by the *broker's* names of the configs.
+/// The broker configs that supply defaults for topic configs, keyed by *broker* config name.
 #[derive(Clone, Copy, Debug)]
 pub struct BrokerValues<'a> {
-    /// Set on this broker at run time.
+    /// The dynamic configs of this broker.
     pub dynamic: &'a Values,
-    /// Set for all brokers at run time.
+    /// The dynamic cluster-wide defaults.
     pub dynamic_default: &'a Values,
-    /// In this broker's file.
+    /// The static configs from this broker's config file.
     pub from_file: &'a Values,
 }
 
-/// A value, and where it comes from.
+/// A config value and its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConfigValue<'a> {
-    /// The config's name where it was set: on the topic or on the broker.
+    /// The config name at the source, which is either the topic config name or the broker config name.
     pub name: &'a str,
-    /// The value's text.
+    /// The value, as a string.
     pub value: &'a str,
-    /// Where it was set.
+    /// Where the value was set.
     pub source: Source,
 }
 
-/// All values of one config. The first applies; Kafka calls the others its synonyms. The last is the default, if the
-/// broker's config has one.
+/// Returns all values of one config in order of precedence, which Kafka calls its synonyms. The first value is in effect. The last is the built-in default, if the broker config has one.
 #[must_use]
 pub fn synonyms<'a>(
     definition: &'static Definition,
@@ -386,6 +387,7 @@ pub fn synonyms<'a>(
             (name, broker.from_file.get(name), Source::StaticBroker),
         ]
     });
+
     let mut found: Vec<_> = std::iter::once(own)
         .chain(at_broker)
         .filter_map(|(name, value, source)| value.map(|value| ConfigValue { name, value, source }))
@@ -396,7 +398,7 @@ pub fn synonyms<'a>(
     found
 }
 
-/// The value that applies.
+/// Returns the value of a config that is in effect for a topic.
 #[must_use]
 pub fn effective<'a>(definition: &'static Definition, topic: &'a Values, broker: BrokerValues<'a>) -> ConfigValue<'a> {
     let default = ConfigValue { name: definition.name, value: definition.default, source: Source::Default };
@@ -404,34 +406,34 @@ pub fn effective<'a>(definition: &'static Definition, topic: &'a Values, broker:
     first.map_or(default, |first| ConfigValue { name: definition.name, ..first })
 }
 
-/// Which time records carry.
+/// The kind of timestamp that a topic's records carry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The timestamp that the producer set.
     #[default]
     CreateTime,
-    /// The time of their arrival.
+    /// The time at which the broker appended the record.
     LogAppendTime,
 }
 
-/// When a write may be acknowledged.
+/// The condition under which a write may be acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// Once it is synced.
+    /// Acknowledge a write once it is synced to disk.
     #[default]
     Fsync,
-    /// Once the operating system has it.
+    /// Acknowledge a write once it is in the operating system's page cache.
     PageCache,
 }
 
-/// The configs that the broker acts on, as values. Times in milliseconds, sizes in bytes; `None` means no limit.
+/// The parsed, effective values of the topic configs that the broker uses. Times are in milliseconds and sizes in bytes. A limit of `None` means unlimited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
-    /// `cleanup.policy` has `delete`.
+    /// Whether `cleanup.policy` includes `delete`.
     pub delete: bool,
-    /// `cleanup.policy` has `compact`.
+    /// Whether `cleanup.policy` includes `compact`.
     pub compact: bool,
-    /// When it is compacted.
+    /// The compaction settings.
     pub compaction: CompactionConfig,
     /// `retention.ms`.
     pub retention_ms: Option<i64>,
@@ -453,9 +455,9 @@ pub struct TopicConfig {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// `compression.type`: `None` keeps what the producer chose.
+    /// `compression.type`. `None` keeps the producer's codec.
     pub compression: Option<crate::protocol::compression::Compression>,
-    /// `compression.gzip.level` or `compression.zstd.level`, whichever belongs to the codec.
+    /// `compression.gzip.level` or `compression.zstd.level`, depending on the codec.
     pub compression_level: Option<i32>,
     /// `ottla.durability`.
     pub durability: Durability,
@@ -466,17 +468,18 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
-    /// The values that apply. Invalid text, which no checked config has, counts as not set.
+    /// Resolves the effective configs of a topic. An invalid value is treated as unset, although validated configs never contain one.
     #[must_use]
     pub fn resolve(topic: &Values, broker: BrokerValues<'_>) -> Self {
         let text = |name: &str| {
-            let definition = find(name).expect("a name of the table");
+            let definition = find(name).expect("the config is defined");
             let mut found = synonyms(definition, topic, broker).into_iter().map(|found| found.value);
             found.find(|value| definition.check(value).is_ok()).unwrap_or(definition.default).trim()
         };
         let number = |name: &str| text(name).parse::<i64>().expect("checked");
         let limit = |name: &str| Some(number(name)).filter(|limit| *limit >= 0);
         let policy = text("cleanup.policy");
+
         Self {
             delete: parts(policy).any(|part| part == "delete"),
             compact: parts(policy).any(|part| part == "compact"),

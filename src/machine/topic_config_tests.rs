@@ -18,7 +18,7 @@ fn the_table_is_in_order_and_its_defaults_are_valid() {
     assert!(find("nosuch").is_none());
 }
 
-/// What Kafka 4.3.1's ConfigCommand prints for a new topic.
+/// The expected names and defaults are the output of Kafka 4.3.1's ConfigCommand for a new topic.
 #[test]
 fn names_and_defaults_are_kafkas() {
     let kafka = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 compression.type=producer \
@@ -39,7 +39,7 @@ fn names_and_defaults_are_kafkas() {
     assert_eq!(ours, kafka.split_whitespace().collect::<Vec<_>>());
 }
 
-/// Each message as Kafka 4.3.1 says it.
+/// The expected messages are those that Kafka 4.3.1 returns.
 #[test]
 fn refusals_read_as_kafkas() {
     let expected = [
@@ -186,13 +186,13 @@ const NOWHERE: Values = Values::new();
 const NO_BROKER: BrokerValues<'static> =
     BrokerValues { dynamic: &NOWHERE, dynamic_default: &NOWHERE, from_file: &NOWHERE };
 
-/// Every config with a valid value that is not its default.
+/// Returns every config definition together with a valid, non-default value.
 fn every_config() -> impl Iterator<Item = (&'static Definition, &'static str)> {
     const SOME: [&str; 10] =
         ["3", "5", "2000000", "0.25", "true", "compact", "gzip", "LogAppendTime", "page-cache", "0:1"];
     DEFINITIONS.iter().map(|definition| {
         let takes = |value: &&&str| **value != definition.default && definition.check(value).is_ok();
-        (definition, *SOME.iter().find(takes).unwrap_or_else(|| panic!("a value for {}", definition.name)))
+        (definition, *SOME.iter().find(takes).unwrap_or_else(|| panic!("no valid test value for {}", definition.name)))
     })
 }
 
@@ -217,7 +217,7 @@ fn every_config_is_read_with_blanks_around_it_or_refused_with_its_value() {
     }
 }
 
-/// The limits of Kafka 4.3's LogConfig, as its documentation of topic configs has them.
+/// The expected limits are those of Kafka 4.3's LogConfig, taken from its topic config documentation.
 #[test]
 fn zero_and_minus_one_are_values_where_they_are_in_kafka() {
     let expected = [

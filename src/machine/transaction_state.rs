@@ -1,7 +1,6 @@
-//! What a partition remembers of transactions, and how it judges their batches and markers (decision 17).
+//! A partition's transaction state, and the validation of transactional batches and markers (decision 17).
 //!
-//! Like [`super::producer_state`], which keeps the sequences of the same producers, it is folded from committed entries
-//! alone. Its size follows the number of producers, not that of their transactions.
+//! Like [`super::producer_state`], which tracks the sequence numbers of the same producers, this state is derived only from committed entries. Its size grows with the number of producers, not with the number of transactions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -13,38 +12,38 @@ use crate::log::Aborted;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::marker::Marker;
 
-/// Aborted transactions that are kept for readers near the end of the log. Other readers ask the log.
+/// The number of recent aborted transactions kept in memory for consumers near the end of the log. Fetches of older offsets look up aborted transactions in the log.
 const ABORTED_KEPT: usize = 16;
 
-/// What the transactions of a partition mean to its readers.
+/// The transaction offsets of a partition that `read_committed` fetches depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionMarks {
     /// The first offset of the oldest open transaction.
     pub first_open: Option<Offset>,
-    /// The marker of the last aborted transaction.
+    /// The offset of the most recent abort marker.
     pub last_abort: Option<Offset>,
 }
 
-/// What a batch has to do with transactions, and on which condition the leader takes it.
+/// A batch's role in a transaction, which determines the condition under which the leader accepts the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// Records for which no coordinator was asked.
+    /// A record batch that was not verified with a transaction coordinator.
     Unverified,
-    /// Records of a transaction that had this partition when the producer's last marker was `last_marker`.
+    /// A record batch whose transaction was verified to include this partition.
     Verified {
-        /// A later marker has ended the transaction.
+        /// The offset of the producer's last marker at verification time. If a later marker exists, the transaction has ended since then.
         last_marker: Option<Offset>,
-        /// Whether each transaction begins with sequence 0 (V2).
+        /// Whether each transaction starts at sequence 0 (transaction protocol V2).
         starts_at_zero: bool,
     },
-    /// A coordinator's marker.
+    /// A marker from the transaction coordinator.
     Marker(Marker),
-    /// An operator's marker, unless the producer has written since this offset.
+    /// An abort marker that an operator requested. It is rejected if the producer has written since the given offset.
     ForcedAbort(Marker, Offset),
 }
 
 impl Admission {
-    /// The marker that the batch is, if it is one.
+    /// Returns the transaction marker, if the batch is one.
     #[must_use]
     pub const fn marker(self) -> Option<Marker> {
         match self {
@@ -54,24 +53,25 @@ impl Admission {
     }
 }
 
-/// What a partition knows of a transactional producer.
+/// The state of one transactional producer in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionalProducer {
-    /// The epoch of its last batch or marker.
+    /// The epoch of the producer's last batch or marker.
     pub epoch: ProducerEpoch,
-    /// The base offset of that batch.
+    /// The base offset of the producer's last batch or marker.
     pub last_offset: Offset,
-    /// Its timestamp.
+    /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: Timestamp,
-    /// The first offset of its open transaction.
+    /// The first offset of the producer's open transaction, if any.
     pub open: Option<Offset>,
-    /// Its last marker, with its offset.
+    /// The offset and contents of the producer's last marker.
     pub last_marker: Option<(Offset, Marker)>,
 }
 
 impl TransactionalProducer {
-    /// Whether the partition has the marker of this transaction, or of a later one. Under a higher epoch no number is
-    /// taken for an old one: a coordinator may have lost records in a forced recovery, and count again.
+    /// Returns whether the partition already has the marker of transaction `number` or of a later transaction.
+    ///
+    /// Always returns `false` if `epoch` is higher than the last marker's epoch, because a coordinator that lost records in a forced recovery may reuse transaction numbers.
     #[must_use]
     pub fn has_ended(&self, epoch: ProducerEpoch, number: TransactionNumber) -> bool {
         self.last_marker.is_some_and(|(_, last)| {
@@ -79,24 +79,24 @@ impl TransactionalProducer {
         })
     }
 
-    /// The offset of its last marker.
+    /// Returns the offset of the producer's last marker.
     #[must_use]
     pub fn last_marker_offset(&self) -> Option<Offset> {
         self.last_marker.map(|(offset, _)| offset)
     }
 
-    /// Judges the producer's next batch or marker, apart from its sequence.
+    /// Validates the producer's next batch or marker. Sequence numbers are checked separately.
     ///
     /// # Errors
-    /// Why it is not appended.
+    /// Returns the reason that the batch is rejected.
     pub fn check(&self, header: &BatchHeader, admission: Admission) -> Result<(), Refusal> {
         let (producer, epoch) = (ProducerId(header.producer_id), ProducerEpoch(header.producer_epoch));
         if epoch < self.epoch {
             return Err(Refusal::OldEpoch { producer, got: epoch, known: self.epoch });
         }
+
         let has_ended = match admission {
-            // A transaction that is open under an older epoch hangs. Its records must not be committed with the new ones:
-            // the producer aborts after this refusal, and that marker ends them.
+            // A transaction that is still open under an older epoch is hanging, and its records must not be committed along with the new ones. The rejection makes the producer abort, and that abort marker also ends the hanging transaction.
             Admission::Unverified | Admission::Verified { .. }
                 if self.open.is_some() && (epoch > self.epoch || !header.is_transactional()) =>
             {
@@ -110,11 +110,11 @@ impl TransactionalProducer {
         if has_ended { Err(Refusal::TransactionEnded { producer }) } else { Ok(()) }
     }
 
-    /// The state after a transactional batch or a marker at `offset`.
+    /// Returns the producer's state after a transactional batch or marker is appended at `offset`.
     #[must_use]
     pub fn after(self, header: &BatchHeader, offset: Offset, marker: Option<Marker>) -> Self {
         let (open, last_marker) = match marker {
-            // An operator's marker has no number, and must not make a late one of a coordinator look new.
+            // An operator's marker has no transaction number. Keep the previous number, so that a delayed coordinator marker is still recognized as stale.
             Some(marker) => {
                 let number = marker.number.or_else(|| self.last_marker?.1.number);
                 (None, Some((offset, Marker { number, ..marker })))
@@ -126,50 +126,50 @@ impl TransactionalProducer {
     }
 }
 
-/// The transactions of one partition.
+/// The transaction state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionState {
     producers: BTreeMap<ProducerId, TransactionalProducer>,
     /// The first offsets of the open transactions.
     open: BTreeSet<Offset>,
-    /// The last aborted transactions, oldest first.
+    /// The most recent aborted transactions, oldest first.
     aborted: VecDeque<Aborted>,
-    /// `aborted` has all whose marker is at this offset or behind it.
+    /// `aborted` contains every aborted transaction whose marker is at or after this offset.
     aborted_from: Offset,
 }
 
 impl TransactionState {
-    /// Whether there is nothing to remember.
+    /// Returns whether there are no transactional producers and no aborted transactions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty() && self.aborted.is_empty()
     }
 
-    /// What is known of a producer.
+    /// Returns the state of a transactional producer.
     #[must_use]
     pub fn producer(&self, id: ProducerId) -> Option<TransactionalProducer> {
         self.producers.get(&id).copied()
     }
 
-    /// All transactional producers, by id.
+    /// Iterates over all transactional producers, ordered by ID.
     pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &TransactionalProducer)> {
         self.producers.iter().map(|(id, producer)| (*id, producer))
     }
 
-    /// What readers have to know.
+    /// Returns the first offset of the oldest open transaction and the offset of the last abort marker.
     #[must_use]
     pub fn marks(&self) -> TransactionMarks {
         TransactionMarks { first_open: self.open.first().copied(), last_abort: self.aborted.back().map(|it| it.marker) }
     }
 
-    /// The aborted transactions that overlap a range; `None` if only the log knows them all.
+    /// Returns the aborted transactions that overlap `range`, or `None` if the in-memory list may be incomplete and the caller must search the log.
     #[must_use]
     pub fn aborted(&self, range: &Range<Offset>) -> Option<Vec<Aborted>> {
         (range.start >= self.aborted_from)
             .then(|| self.aborted.iter().filter(|it| it.overlaps(range)).copied().collect())
     }
 
-    /// Folds in a committed batch of a transaction, or a marker.
+    /// Applies a committed transactional batch or marker.
     pub(super) fn apply(&mut self, header: &BatchHeader, marker: Option<Marker>) {
         let (id, offset) = (ProducerId(header.producer_id), Offset(header.base_offset));
         let producer = self.producers.entry(id).or_default();
@@ -184,6 +184,7 @@ impl TransactionState {
             (Some(_), None) | (None, Some(_)) => {}
         }
         *producer = producer.after(header, offset, marker);
+
         if self.aborted.len() > ABORTED_KEPT
             && let Some(oldest) = self.aborted.pop_front()
         {
@@ -191,17 +192,17 @@ impl TransactionState {
         }
     }
 
-    /// Forgets a producer, which has no open transaction.
+    /// Removes a producer's state. The producer must not have an open transaction.
     pub(super) fn forget(&mut self, id: ProducerId) {
         self.producers.remove(&id);
     }
 
-    /// For a planted bug.
+    /// Discards the list of aborted transactions. Used only by a planted bug.
     pub(super) fn forget_aborted(&mut self) {
         self.aborted.clear();
     }
 
-    /// Writes the state, as part of a snapshot. -1 stands for no offset, and for no number.
+    /// Encodes the transaction state for a snapshot. A missing offset or transaction number is encoded as -1.
     pub(super) fn write(&self, out: &mut Writer) {
         out.count(self.producers.len());
         for (id, producer) in &self.producers {
@@ -218,6 +219,7 @@ impl TransactionState {
                 out.i32(marker.coordinator_epoch);
             }
         }
+
         out.i64(self.aborted_from.0);
         out.count(self.aborted.len());
         for aborted in &self.aborted {
@@ -227,12 +229,12 @@ impl TransactionState {
         }
     }
 
-    /// Roughly the size of what [`TransactionState::write`] writes.
+    /// Estimates the size of the output of [`TransactionState::write`].
     pub(super) fn snapshot_bytes(&self) -> u64 {
         53 * self.producers.len() as u64
     }
 
-    /// Reads what [`TransactionState::write`] wrote.
+    /// Decodes the output of [`TransactionState::write`].
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         let mut state = Self::default();
         let offset = |number: i64| (number >= 0).then_some(Offset(number));
@@ -257,6 +259,7 @@ impl TransactionState {
             state.open.extend(producer.open);
             state.producers.insert(ProducerId(id), producer);
         }
+
         state.aborted_from = Offset(from.i64("start of aborted transactions")?);
         for _ in 0..from.count(24, "aborted transactions")? {
             state.aborted.push_back(Aborted {

@@ -1,4 +1,4 @@
-//! One ACL, and filters for ACLs, as Kafka has them.
+//! ACL bindings and ACL filters, modeled on Kafka's.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,13 +7,13 @@ use ipnet::IpNet;
 
 use super::coded::coded;
 
-/// The only name of the resource of type [`ResourceType::Cluster`].
+/// The only valid name for a [`ResourceType::Cluster`] resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// As a literal name or a host, it stands for all.
+/// The wildcard, which matches everything when used as a literal resource name or as a host.
 pub(super) const WILDCARD: &str = "*";
 
 coded! {
-    /// What an ACL is about. ACLs for delegation tokens and users are only stored: no API checks them.
+    /// The type of resource that an ACL applies to. ACLs for delegation tokens and users are stored, but no API checks them.
     ResourceType {
         Topic = 2 "Topic",
         Group = 3 "Group",
@@ -25,7 +25,7 @@ coded! {
 }
 
 coded! {
-    /// How an ACL's name is meant.
+    /// The pattern type, which determines how an ACL's resource name is matched.
     Pattern {
         Literal = 3 "Literal",
         Prefixed = 4 "Prefixed",
@@ -33,7 +33,7 @@ coded! {
 }
 
 coded! {
-    /// What a client does with a resource.
+    /// An operation that a client performs on a resource.
     Operation {
         All = 2 "All",
         Read = 3 "Read",
@@ -53,33 +53,33 @@ coded! {
 }
 
 coded! {
-    /// Whether an ACL allows or denies.
+    /// Whether an ACL allows or denies the operation.
     Permission {
         Deny = 2 "Deny",
         Allow = 3 "Allow",
     }
 }
 
-/// One rule.
+/// An ACL binding, which allows or denies a principal an operation on the matching resources.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
-    /// The kind of resource.
+    /// The resource type.
     pub resource_type: ResourceType,
-    /// The resource's name, a prefix of names, or `*`.
+    /// The resource name, a name prefix, or `*`.
     pub name: String,
-    /// How the name is meant.
+    /// Whether `name` is matched literally or as a prefix.
     pub pattern: Pattern,
-    /// Like `User:ann`; `User:*` is every client.
+    /// The principal, such as `User:ann`. `User:*` matches every client.
     pub principal: String,
-    /// The client's address, a range like `10.0.0.0/8`, or `*`.
+    /// The client's IP address, a CIDR range such as `10.0.0.0/8`, or `*`.
     pub host: String,
-    /// The operation.
+    /// The operation that is allowed or denied.
     pub operation: Operation,
-    /// Whether it is allowed or denied.
+    /// Whether the operation is allowed or denied.
     pub permission: Permission,
 }
 
-/// The addresses that an ACL is for.
+/// The client addresses that an ACL applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hosts {
     All,
@@ -105,10 +105,10 @@ impl Hosts {
 }
 
 impl Acl {
-    /// Checks that the ACL can ever apply.
+    /// Validates the ACL, rejecting one that could never match a request.
     ///
     /// # Errors
-    /// Why it cannot, in Kafka's words where Kafka has some.
+    /// Returns the reason that the ACL is invalid, using Kafka's message where one exists.
     pub fn check(&self) -> Result<(), String> {
         let Self { name, principal, host, .. } = self;
         if self.resource_type == ResourceType::Cluster && name != CLUSTER_NAME {
@@ -123,12 +123,12 @@ impl Acl {
             ));
         }
         if Hosts::parse(host).is_none() {
-            return Err(format!("The host {host:?} is no IP address, no range like 10.0.0.0/8, and not *"));
+            return Err(format!("Invalid host {host:?}: expected an IP address, a CIDR range such as 10.0.0.0/8, or *"));
         }
         Ok(())
     }
 
-    /// Whether the ACL speaks of this operation. What it allows implies others; what it denies does not.
+    /// Returns whether the ACL covers the `wanted` operation. An allow ACL also covers implied operations (`Read` implies `Describe`, for example), but a deny ACL does not.
     pub(super) fn covers(&self, wanted: Operation) -> bool {
         use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         let implies = matches!(
@@ -138,7 +138,7 @@ impl Acl {
         self.operation == All || self.operation == wanted || (implies && self.permission == Permission::Allow)
     }
 
-    /// Whether the ACL is about a resource of this name.
+    /// Returns whether the ACL's resource pattern matches the resource name `name`.
     #[must_use]
     pub fn is_about(&self, name: &str) -> bool {
         match self.pattern {
@@ -157,44 +157,45 @@ impl fmt::Display for Acl {
     }
 }
 
-/// Which patterns a filter finds.
+/// Selects the resource patterns that an ACL filter matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PatternFilter {
-    /// Both kinds, with exactly the filter's name.
+    /// Matches literal and prefixed patterns whose name equals the filter's name.
     #[default]
     Any,
-    /// All that are about a resource of the filter's name.
+    /// Matches every pattern that applies to a resource with the filter's name, including wildcards and prefixes.
     Match,
-    /// This kind, with exactly the filter's name.
+    /// Matches patterns of the given type whose name equals the filter's name.
     Only(Pattern),
 }
 
-/// Which ACLs are wanted. `None` stands for any value; `*` stands for itself.
+/// A filter that selects ACLs. A `None` field matches any value, while `*` matches only a literal `*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclFilter {
-    /// The kind of resource.
+    /// The resource type to match.
     pub resource_type: Option<ResourceType>,
-    /// The name.
+    /// The resource name to match.
     pub name: Option<String>,
-    /// How the name is meant.
+    /// The pattern types to match.
     pub pattern: PatternFilter,
-    /// The principal.
+    /// The principal to match.
     pub principal: Option<String>,
-    /// The host.
+    /// The host to match.
     pub host: Option<String>,
-    /// The operation.
+    /// The operation to match.
     pub operation: Option<Operation>,
-    /// The permission.
+    /// The permission type to match.
     pub permission: Option<Permission>,
 }
 
 impl AclFilter {
-    /// Whether an ACL is wanted.
+    /// Returns whether `acl` matches this filter.
     #[must_use]
     pub fn matches(&self, acl: &Acl) -> bool {
         fn fits<T: PartialEq>(wanted: Option<&T>, value: &T) -> bool {
             wanted.is_none_or(|wanted| wanted == value)
         }
+
         let has_name = match self.pattern {
             PatternFilter::Any => fits(self.name.as_ref(), &acl.name),
             PatternFilter::Match => self.name.as_ref().is_none_or(|name| acl.is_about(name)),

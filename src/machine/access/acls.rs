@@ -1,4 +1,4 @@
-//! All ACLs, kept so that a check looks only at those of its client and its resource.
+//! The set of all ACLs, indexed so that an authorization check reads only the ACLs for its principal and resource.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,38 +6,38 @@ use std::ops::Bound;
 
 use super::acl::{Acl, AclFilter, Hosts, Operation, Pattern, PatternFilter, Permission, ResourceType, WILDCARD};
 
-/// The principal of ACLs for every client.
+/// The wildcard principal, which matches every client.
 const EVERY_USER: &str = "User:*";
 
 type Rules = BTreeMap<Acl, Hosts>;
 type ByName = BTreeMap<String, Rules>;
 type ByKind = BTreeMap<(ResourceType, Pattern), ByName>;
 
-/// The client that a check is about.
+/// The client being authorized.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'a> {
-    /// Like `User:ann`.
+    /// The client's principal, such as `User:ann`.
     pub principal: &'a str,
-    /// Where it connects from.
+    /// The IP address that the client connects from.
     pub address: IpAddr,
 }
 
 /// A set of ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
-    /// No map in it is empty.
+    /// The ACLs, indexed by principal. Empty nested maps are always removed.
     by_principal: BTreeMap<String, ByKind>,
     count: usize,
 }
 
 impl Acls {
-    /// How many there are.
+    /// Returns the number of ACLs.
     #[must_use]
     pub const fn count(&self) -> usize {
         self.count
     }
 
-    /// Adds an ACL. Returns whether it is new, and has a valid host.
+    /// Adds an ACL. Returns `false` if the ACL already exists or its host is invalid.
     pub fn insert(&mut self, acl: Acl) -> bool {
         let Some(hosts) = Hosts::parse(&acl.host) else { return false };
         let by_kind = self.by_principal.entry(acl.principal.clone()).or_default();
@@ -54,6 +54,7 @@ impl Acls {
         let rules = by_name.get_mut(&acl.name)?;
         rules.remove(acl)?;
         self.count -= 1;
+
         if rules.is_empty() {
             by_name.remove(&acl.name);
         }
@@ -66,26 +67,26 @@ impl Acls {
         Some(())
     }
 
-    /// Whether the set has this ACL.
+    /// Returns whether the set contains `acl`.
     #[must_use]
     pub fn contains(&self, acl: &Acl) -> bool {
         let by_name = self.by_principal.get(&acl.principal).and_then(|it| it.get(&(acl.resource_type, acl.pattern)));
         by_name.and_then(|by_name| by_name.get(&acl.name)).is_some_and(|rules| rules.contains_key(acl))
     }
 
-    /// All ACLs, by principal.
+    /// Iterates over all ACLs, ordered by principal.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
         self.by_principal.values().flat_map(BTreeMap::values).flat_map(BTreeMap::values).flat_map(BTreeMap::keys)
     }
 
-    /// The ACLs that a filter has to be tried on. With its principal and its name given, they are few.
+    /// Returns the ACLs that might match `filter`. The index narrows the result if the filter specifies a principal or a resource name.
     pub fn candidates<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
         let name = filter.name.as_deref().filter(|_| filter.pattern != PatternFilter::Match);
         let by_kind = one_or_all(&self.by_principal, filter.principal.as_deref());
         by_kind.flat_map(BTreeMap::values).flat_map(move |by_name| one_or_all(by_name, name)).flat_map(BTreeMap::keys)
     }
 
-    /// The ACL that decides: one that denies, else one that allows. Without any, the client may not.
+    /// Returns the ACL that decides an authorization check: a matching deny ACL if there is one, otherwise a matching allow ACL. `None` means that access is denied.
     #[must_use]
     pub fn deciding(&self, client: Client<'_>, operation: Operation, kind: ResourceType, name: &str) -> Option<&Acl> {
         let mut allowing = None;
@@ -105,20 +106,20 @@ impl Acls {
         allowing
     }
 
-    /// Whether the client may do this.
+    /// Returns whether the client may perform `operation` on the named resource.
     #[must_use]
     pub fn allows(&self, client: Client<'_>, operation: Operation, kind: ResourceType, name: &str) -> bool {
         self.deciding(client, operation, kind, name).is_some_and(|acl| acl.permission == Permission::Allow)
     }
 
-    /// Whether the client may do this with any resource of a kind, existing or not.
+    /// Returns whether the client may perform `operation` on at least one resource of type `kind`, whether or not that resource exists.
     #[must_use]
     pub fn allows_some(&self, client: Client<'_>, operation: Operation, kind: ResourceType) -> bool {
         let patterns = (kind, Pattern::Literal)..=(kind, Pattern::Prefixed);
         let by_name = self.of(client).flat_map(|by_kind| by_kind.range(patterns.clone()));
         by_name.flat_map(|(&(_, pattern), by_name)| by_name.keys().map(move |name| (pattern, name))).any(|found| {
             match found {
-                // A prefix counts even if the name that equals it is denied.
+                // Test a longer name, because a prefix still grants access when the name equal to the prefix is denied.
                 (Pattern::Prefixed, name) => self.allows(client, operation, kind, &format!("{name}\0")),
                 (Pattern::Literal, name) => self.allows(client, operation, kind, name),
             }
@@ -135,7 +136,7 @@ fn one_or_all<'a, T>(map: &'a BTreeMap<String, T>, key: Option<&'a str>) -> impl
     map.range::<str, _>((bound, bound)).map(|(_, value)| value)
 }
 
-/// The rules of all prefixes of `name`, longest first. Each step shortens the name, and passes over all other keys.
+/// Iterates over the rules for every prefix of `name`, longest first. Each step is a range lookup that shortens the name, so unrelated keys are not scanned.
 fn prefixes_of<'a>(by_name: &'a ByName, name: &str) -> impl Iterator<Item = &'a Rules> {
     let mut rest = name;
     std::iter::from_fn(move || {

@@ -1,4 +1,4 @@
-//! Enums whose values have a number, on the wire and in the controller's log, and a name.
+//! A macro for enums whose variants have a name and a numeric code. The code is used on the wire and in the controller's log.
 
 macro_rules! coded {
     ($(#[$meta:meta])* $enum:ident { $($value:ident = $code:literal $name:literal,)* }) => {
@@ -9,28 +9,28 @@ macro_rules! coded {
         }
 
         impl $enum {
-            /// Every value.
+            /// All variants.
             pub const ALL: &[Self] = &[$(Self::$value,)*];
 
-            /// Its number.
+            /// Returns the variant's numeric code.
             #[must_use]
             pub const fn code(self) -> i8 {
                 match self { $(Self::$value => $code,)* }
             }
 
-            /// Its name in Kafka.
+            /// Returns Kafka's name for the variant.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$value => $name,)* }
             }
 
-            /// The value with this number.
+            /// Returns the variant with the given code.
             #[must_use]
             pub fn from_code(code: i8) -> Option<Self> {
                 Self::ALL.iter().copied().find(|value| value.code() == code)
             }
 
-            /// The value with exactly this name.
+            /// Returns the variant with the given case-sensitive name.
             #[must_use]
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|value| value.name() == name)

@@ -1,4 +1,4 @@
-//! The controller's state of who may sign in, do what, and how much (decision 21).
+//! The controller's security state: users, ACLs and quotas (decision 21).
 
 mod acl;
 mod acls;
@@ -13,15 +13,15 @@ pub use quotas::{Entity, EntityType, Limit, Quota, Quotas, Rate};
 pub use state::{Access, AdvertisedListener, Change};
 pub use users::{Credential, ScramHash, Users};
 
-/// The longest name of a user, a resource or a client in this state.
+/// The maximum length of a user name, resource name or client ID, in bytes.
 pub const NAME_BYTES_MAX: usize = 1024;
-/// The most ACLs, and likewise users and entities with quotas.
+/// The maximum number of ACLs. The same limit applies separately to users and to quota entities.
 pub const ENTRIES_MAX: usize = 200_000;
 
 #[cfg(test)]
 mod tests;
 
-/// Whether ACLs can name a user of this name, and logs can show it.
+/// Returns whether `name` is safe to use as a user name in ACLs and logs: within the length limit and free of control characters.
 #[must_use]
 pub fn is_plain_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)

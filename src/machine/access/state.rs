@@ -1,4 +1,4 @@
-//! The state, its changes, and their bytes. A snapshot is the changes that lead to the state. Tags are never reused.
+//! The security state, the changes that modify it, and their encoding. A snapshot is encoded as the list of changes that rebuilds the state. Tags are persisted and never reused.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,51 +17,51 @@ const CREDENTIAL: u8 = 4;
 const QUOTA: u8 = 5;
 const LISTENERS: u8 = 6;
 
-/// Where clients reach one of a broker's listeners.
+/// The advertised address of one of a broker's listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedListener {
-    /// The name that it has on all brokers.
+    /// The listener name, which is the same on all brokers.
     pub name: String,
-    /// Its host.
+    /// The advertised host.
     pub host: String,
-    /// Its port.
+    /// The advertised port.
     pub port: u16,
 }
 
-/// One change.
+/// A change to the security state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// ACLs count from now on, or no more.
+    /// ACL enforcement was enabled or disabled.
     Enforced(bool),
     /// An ACL was added.
     AclAdded(Acl),
     /// An ACL was removed.
     AclRemoved(Acl),
-    /// A user's credential was set, or removed.
+    /// A user's credential was set, or removed if `None`.
     Credential(String, ScramHash, Option<Credential>),
-    /// A quota was set, or removed.
+    /// A quota was set, or removed if `None`.
     Quota(Entity, Quota, Option<Rate>),
-    /// A broker has these listeners. With none, it has one called `PLAINTEXT`, at its endpoints.
+    /// A broker's listeners were replaced. An empty list means a single `PLAINTEXT` listener at the broker's registered endpoints.
     Listeners(BrokerId, Vec<AdvertisedListener>),
 }
 
-/// Who may sign in, do what, and how much.
+/// The cluster's security state: users, ACLs, quotas and listeners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// Whether ACLs count. If not, every client may do everything.
+    /// Whether ACLs are enforced. If not, every client may perform every operation.
     pub is_enforced: bool,
     /// The ACLs.
     pub acls: Acls,
-    /// The users with passwords.
+    /// The SCRAM users and their credentials.
     pub users: Users,
     /// The quotas.
     pub quotas: Quotas,
-    /// The listeners of brokers that have any other than `PLAINTEXT`.
+    /// The advertised listeners of each broker. Brokers with only a `PLAINTEXT` listener are omitted.
     pub listeners: BTreeMap<BrokerId, Vec<AdvertisedListener>>,
 }
 
 impl Access {
-    /// Folds in one change.
+    /// Applies one change to the state.
     pub fn apply(&mut self, change: Change) {
         match change {
             Change::Enforced(is_enforced) => self.is_enforced = is_enforced,
@@ -84,6 +84,7 @@ impl Access {
             changes.extend(all.iter().map(|(quota, rate)| Change::Quota(entity.clone(), *quota, Some(*rate))));
         }
         changes.extend(self.listeners.iter().map(|(broker, all)| Change::Listeners(*broker, all.clone())));
+
         out.count(changes.len());
         changes.iter().for_each(|change| change.write(out));
     }
@@ -97,7 +98,7 @@ impl Access {
     }
 }
 
-/// Sets or removes a value, and leaves no empty map behind.
+/// Sets or removes a value in a nested map, dropping the inner map if it becomes empty.
 fn set<A: Ord, B: Ord, T>(all: &mut BTreeMap<A, BTreeMap<B, T>>, outer: A, inner: B, value: Option<T>) {
     let mut values = all.remove(&outer).unwrap_or_default();
     match value {
@@ -149,22 +150,22 @@ impl Change {
     }
 
     pub(in crate::machine) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
-        Ok(match from.u8("change of access")? {
-            ENFORCED => Self::Enforced(from.u8("whether ACLs count")? != 0),
+        Ok(match from.u8("access change")? {
+    ENFORCED => Self::Enforced(from.u8("ACL enforcement flag")? != 0),
             ACL_ADDED => Self::AclAdded(read_acl(from)?),
             ACL_REMOVED => Self::AclRemoved(read_acl(from)?),
             CREDENTIAL => {
                 let hash = read_coded(from, "SCRAM mechanism", ScramHash::from_code)?;
-                let is_set = from.u8("whether a credential is set")? != 0;
+                let is_set = from.u8("credential presence flag")? != 0;
                 let user = from.text("user")?.to_owned();
                 Self::Credential(user, hash, is_set.then(|| read_credential(from)).transpose()?)
             }
             QUOTA => {
                 let quota = read_coded(from, "quota", Quota::from_code)?;
                 let (rate, mut entity) = (Rate::new(f64::from_bits(from.u64("quota's rate")?)), Entity::new());
-                for _ in 0..from.count(2, "parts of an entity")? {
+                for _ in 0..from.count(2, "entity components")? {
                     let kind = read_coded(from, "entity type", EntityType::from_code)?;
-                    let is_named = from.u8("whether an entity has a name")? != 0;
+                    let is_named = from.u8("entity name presence flag")? != 0;
                     entity.insert(kind, is_named.then(|| from.text("entity").map(str::to_owned)).transpose()?);
                 }
                 Self::Quota(entity, quota, rate)
@@ -177,12 +178,12 @@ impl Change {
                 }
                 Self::Listeners(broker, listeners)
             }
-            tag => return Err(StateError::Newer { what: "change of access", number: tag.into() }),
+            tag => return Err(StateError::Newer { what: "access change", number: tag.into() }),
         })
     }
 }
 
-/// For the audit log.
+/// Formats the change for the audit log.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

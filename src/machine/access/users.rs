@@ -1,4 +1,4 @@
-//! Users, with what SCRAM (RFC 5802) stores in place of their passwords.
+//! Users and their SCRAM (RFC 5802) credentials, which are stored instead of passwords.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,37 +7,37 @@ use std::ops::RangeInclusive;
 use super::coded::coded;
 
 coded! {
-    /// The hash of a SCRAM mechanism.
+    /// The hash function of a SCRAM mechanism.
     ScramHash {
         Sha256 = 1 "SCRAM-SHA-256",
         Sha512 = 2 "SCRAM-SHA-512",
     }
 }
 
-/// What proves a password, and does not tell it.
+/// A SCRAM credential, which can verify a password without revealing it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
     /// The salt.
     pub salt: Vec<u8>,
-    /// Rounds of the hash.
+    /// The number of hash iterations.
     pub iterations: u32,
-    /// Checks a client's proof.
+    /// The key that verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Makes the broker's proof.
+    /// The key that generates the server signature.
     pub server_key: Vec<u8>,
 }
 
 impl Credential {
-    /// Kafka's limits for rounds of the hash.
+    /// The range of iteration counts that Kafka accepts.
     pub const ITERATIONS: RangeInclusive<u32> = 4096..=16_384;
 }
 
-/// The keys allow guessing the password offline: no log may have them.
+/// Omits the keys, which must never be logged because they allow offline password guessing.
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credential").field("iterations", &self.iterations).finish_non_exhaustive()
     }
 }
 
-/// The credentials of all users, by name. Each user has one at least.
+/// The credentials of all users, by user name. Every user has at least one credential.
 pub type Users = BTreeMap<String, BTreeMap<ScramHash, Credential>>;

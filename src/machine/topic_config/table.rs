@@ -1,8 +1,8 @@
-//! The table of topic configs: Kafka 4.3's, and Ottla's own.
+//! The definitions of all topic configs: those of Kafka 4.3 and those specific to Ottla.
 
 use super::{Definition, Kind, Validator};
 
-/// Every topic config, by name.
+/// The definitions of all topic configs, sorted by name.
 pub static DEFINITIONS: &[Definition] = &[
     Definition {
         name: "cleanup.policy",
@@ -11,8 +11,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::List,
         default: "delete",
         valid: Validator::ListOf(&["compact", "delete"]),
-        doc: "What becomes of old segments: `delete` removes them by age and size, `compact` keeps the \
-              last record of each key. Empty: everything stays.",
+        doc: "The retention policy for old segments: `delete` removes them by age and size, and `compact` keeps the \
+              latest record for each key. An empty list retains all records.",
     },
     Definition {
         name: "compression.gzip.level",
@@ -21,8 +21,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "-1",
         valid: Validator::GzipLevel,
-        doc: "Level for compression.type=gzip, where a producer's batch comes under another codec; -1: the \
-              codec's own.",
+        doc: "The compression level for compression.type=gzip, used when the broker recompresses a batch that was \
+              produced with another codec. -1 selects the codec's default level.",
     },
     Definition {
         name: "compression.lz4.level",
@@ -31,7 +31,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "9",
         valid: Validator::Between(1, 17),
-        doc: "Level for compression.type=lz4. Accepted; the broker's encoder has one level.",
+        doc: "The compression level for compression.type=lz4. Accepted but ignored, because the broker's encoder has \
+              only one level.",
     },
     Definition {
         name: "compression.type",
@@ -40,7 +41,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::String,
         default: "producer",
         valid: Validator::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
-        doc: "The codec of stored batches; `producer` keeps each as it was sent.",
+        doc: "The compression codec for stored batches. `producer` keeps the codec that the producer used.",
     },
     Definition {
         name: "compression.zstd.level",
@@ -49,7 +50,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "3",
         valid: Validator::Between(-131_072, 22),
-        doc: "Level for compression.type=zstd, where a producer's batch comes under another codec.",
+        doc: "The compression level for compression.type=zstd, used when the broker recompresses a batch that was \
+              produced with another codec.",
     },
     Definition {
         name: "delete.retention.ms",
@@ -58,7 +60,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "86400000",
         valid: Validator::AtLeast(0),
-        doc: "How long compaction keeps the mark of a deleted key.",
+        doc: "How long tombstones are retained in a compacted topic.",
     },
     Definition {
         name: "file.delete.delay.ms",
@@ -67,8 +69,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "60000",
         valid: Validator::AtLeast(0),
-        doc: "How long a removed segment's file stays. Accepted; files go as soon as nobody reads \
-              them.",
+        doc: "How long to wait before deleting the file of a removed segment. Accepted but ignored, because files are \
+              deleted as soon as they have no readers.",
     },
     Definition {
         name: "flush.messages",
@@ -77,8 +79,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "9223372036854775807",
         valid: Validator::AtLeast(1),
-        doc: "With ottla.durability=page-cache, the write that makes so many unsynced records waits for a \
-              sync. With fsync every write does.",
+        doc: "With ottla.durability=page-cache, a write waits for an fsync once this many records are unsynced. With \
+              ottla.durability=fsync, every write waits for an fsync.",
     },
     Definition {
         name: "flush.ms",
@@ -87,8 +89,9 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "9223372036854775807",
         valid: Validator::AtLeast(0),
-        doc: "With ottla.durability=page-cache, sync at the latest after so many milliseconds, and about \
-              half a minute. With fsync every write is synced.",
+        doc: "With ottla.durability=page-cache, the maximum time in milliseconds before a write is synced to disk. \
+              Writes are synced within about 30 seconds in any case. With ottla.durability=fsync, every write is \
+              synced.",
     },
     Definition {
         name: "follower.replication.throttled.replicas",
@@ -97,7 +100,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::List,
         default: "",
         valid: Validator::Throttled,
-        doc: "Replicas whose catching up is slowed on the follower, as partition:broker pairs, or `*`.",
+        doc: "The replicas whose replication is throttled on the follower side, as partition:broker pairs or `*`.",
     },
     Definition {
         name: "index.interval.bytes",
@@ -106,7 +109,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "4096",
         valid: Validator::AtLeast(0),
-        doc: "Distance between entries of the offset index. Accepted; the index chooses its own.",
+        doc: "The number of bytes between offset index entries. Accepted but ignored, because the index chooses its \
+              own interval.",
     },
     Definition {
         name: "leader.replication.throttled.replicas",
@@ -115,7 +119,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::List,
         default: "",
         valid: Validator::Throttled,
-        doc: "Replicas whose catching up is slowed on the leader, as partition:broker pairs, or `*`.",
+        doc: "The replicas whose replication is throttled on the leader side, as partition:broker pairs or `*`.",
     },
     Definition {
         name: "local.retention.bytes",
@@ -124,8 +128,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "-2",
         valid: Validator::AtLeast(-2),
-        doc: "Bytes kept on local disks of a tiered topic; there is no tiering, so this changes \
-              nothing.",
+        doc: "The maximum size of the local log of a tiered topic. Has no effect, because tiered storage is not \
+              supported.",
     },
     Definition {
         name: "local.retention.ms",
@@ -134,7 +138,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "-2",
         valid: Validator::AtLeast(-2),
-        doc: "Age kept on local disks of a tiered topic; there is no tiering, so this changes nothing.",
+        doc: "How long a tiered topic retains records locally. Has no effect, because tiered storage is not supported.",
     },
     Definition {
         name: "max.compaction.lag.ms",
@@ -143,7 +147,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "9223372036854775807",
         valid: Validator::AtLeast(1),
-        doc: "The longest that a record may wait for compaction.",
+        doc: "The maximum time that a record may wait for compaction.",
     },
     Definition {
         name: "max.message.bytes",
@@ -152,7 +156,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "1048588",
         valid: Validator::AtLeast(0),
-        doc: "The largest record batch that is accepted, as it is sent (after compression).",
+        doc: "The maximum size of a record batch as sent by the producer (after compression).",
     },
     Definition {
         name: "message.timestamp.after.max.ms",
@@ -161,7 +165,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "3600000",
         valid: Validator::AtLeast(0),
-        doc: "How far in the future a record's own timestamp may lie. Only with \
+        doc: "How far a record's timestamp may be ahead of the broker's clock. Applies only with \
               message.timestamp.type=CreateTime.",
     },
     Definition {
@@ -171,7 +175,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "9223372036854775807",
         valid: Validator::AtLeast(0),
-        doc: "How far in the past a record's own timestamp may lie. Only with \
+        doc: "How far a record's timestamp may be behind the broker's clock. Applies only with \
               message.timestamp.type=CreateTime.",
     },
     Definition {
@@ -181,7 +185,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::String,
         default: "CreateTime",
         valid: Validator::OneOf(&["CreateTime", "LogAppendTime"]),
-        doc: "Whose time a record carries: the producer's, or that of its arrival.",
+        doc: "Whether a record's timestamp is set by the producer (CreateTime) or by the broker when the record is \
+              appended (LogAppendTime).",
     },
     Definition {
         name: "min.cleanable.dirty.ratio",
@@ -190,7 +195,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Double,
         default: "0.5",
         valid: Validator::Ratio,
-        doc: "The share of a log that must be new before it is compacted.",
+        doc: "The minimum fraction of the log that must be uncompacted before compaction runs.",
     },
     Definition {
         name: "min.compaction.lag.ms",
@@ -199,7 +204,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "0",
         valid: Validator::AtLeast(0),
-        doc: "How long a record stays safe from compaction.",
+        doc: "The minimum time that a record remains uncompacted.",
     },
     Definition {
         name: "min.insync.replicas",
@@ -208,8 +213,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "1",
         valid: Validator::AtLeast(1),
-        doc: "Replicas that must have a write before acks=all is answered; all of them, where there are \
-              fewer.",
+        doc: "The minimum number of replicas that must have a write before an acks=all request is acknowledged. If \
+              the partition has fewer replicas, all of them are required.",
     },
     Definition {
         name: "ottla.durability",
@@ -218,8 +223,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::String,
         default: "fsync",
         valid: Validator::OneOf(&["fsync", "page-cache"]),
-        doc: "`fsync`: a write is acknowledged once it is on disk. `page-cache`: once the operating \
-              system has it, so that a power cut can lose it on a broker.",
+        doc: "When a write is acknowledged. With `fsync`, after it is synced to disk. With `page-cache`, after it \
+              reaches the operating system's page cache, so a broker can lose the write in a power failure.",
     },
     Definition {
         name: "preallocate",
@@ -228,8 +233,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Whether a new segment's space is taken at once. Accepted; space is always set aside \
-              before a write.",
+        doc: "Whether to preallocate the file of a new segment. Accepted but ignored, because disk space is always \
+              reserved before a write.",
     },
     Definition {
         name: "remote.log.copy.disable",
@@ -238,7 +243,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Stops copying to tiered storage, which there is none of.",
+        doc: "Whether to stop copying data to tiered storage. Has no effect, because tiered storage is not supported.",
     },
     Definition {
         name: "remote.log.delete.on.disable",
@@ -247,7 +252,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Deletes tiered data when tiering is turned off; there is none.",
+        doc: "Whether to delete tiered data when tiered storage is disabled. Has no effect, because tiered storage is \
+              not supported.",
     },
     Definition {
         name: "remote.storage.enable",
@@ -256,7 +262,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Tiered storage; there is none, so only `false` is accepted.",
+        doc: "Whether tiered storage is enabled. Only `false` is accepted, because tiered storage is not supported.",
     },
     Definition {
         name: "retention.bytes",
@@ -265,8 +271,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "-1",
         valid: Validator::Any,
-        doc: "How large a partition may grow before its oldest segments are deleted; -1: without \
-              limit.",
+        doc: "The maximum size that a partition can reach before its oldest segments are deleted. -1 means no limit.",
     },
     Definition {
         name: "retention.ms",
@@ -275,7 +280,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "604800000",
         valid: Validator::AtLeast(-1),
-        doc: "How long records are kept before their segment is deleted; -1: for ever.",
+        doc: "How long records are retained before their segment is deleted. -1 means no limit.",
     },
     Definition {
         name: "segment.bytes",
@@ -284,7 +289,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "1073741824",
         valid: Validator::AtLeast(1_048_576),
-        doc: "Size at which a segment is closed and a new one begun. Retention deletes whole segments.",
+        doc: "The size at which the active segment is rolled. Retention always deletes whole segments.",
     },
     Definition {
         name: "segment.index.bytes",
@@ -293,7 +298,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Int,
         default: "10485760",
         valid: Validator::AtLeast(4),
-        doc: "The largest index of a segment. Accepted; the index is as large as its segment needs.",
+        doc: "The maximum size of a segment's index. Accepted but ignored, because the index grows as needed.",
     },
     Definition {
         name: "segment.jitter.ms",
@@ -302,8 +307,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "0",
         valid: Validator::AtLeast(0),
-        doc: "Up to so much is taken off segment.ms, for each segment another part, so that they do not all \
-              roll at once.",
+        doc: "The maximum jitter subtracted from segment.ms. The jitter varies by segment, so that segments do not \
+              all roll at the same time.",
     },
     Definition {
         name: "segment.ms",
@@ -312,8 +317,8 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Long,
         default: "604800000",
         valid: Validator::AtLeast(1),
-        doc: "How far the times of a segment's records may reach: a batch that is further behind the first \
-              begins another segment.",
+        doc: "The maximum time span of the records in a segment. A new segment is rolled when a batch's timestamp is \
+              more than this long after the segment's first timestamp.",
     },
     Definition {
         name: "unclean.leader.election.enable",
@@ -322,7 +327,7 @@ pub static DEFINITIONS: &[Definition] = &[
         kind: Kind::Boolean,
         default: "false",
         valid: Validator::Any,
-        doc: "Whether a replica without all acknowledged records may lead. Accepted; Raft never elects \
-              one.",
+        doc: "Whether a replica that lacks acknowledged records may be elected leader. Accepted but ignored, because \
+              Raft never elects such a replica.",
     },
 ];

@@ -1,20 +1,20 @@
-//! How requests and timeouts change one transactional id.
+//! The state transitions of one transactional ID in response to requests and timeouts.
 
 use super::request::{Answer, Join};
 use super::transaction::{Partitions, State, Transaction};
 use crate::ids::{ProducerEpoch, ProducerId, ProducerIdentity, Timestamp};
 use crate::protocol::error_code::ErrorCode;
 
-/// No producer gets this epoch: it is kept for the markers that fence the one below.
+/// The highest epoch. It is never given to a producer, because it is reserved for the markers that fence the previous epoch.
 const FENCING_ONLY: ProducerEpoch = ProducerEpoch(i16::MAX);
 
-/// What a request has come to.
+/// The outcome of applying a request to a transaction.
 pub(super) enum Decided {
-    /// The state has changed, and has to be stored before the answer.
+    /// The state changed and must be persisted before the response is sent.
     Changed(Answer),
-    /// The state is as it was.
+    /// The state did not change.
     Unchanged(Answer),
-    /// It can be decided once the last transaction's markers are delivered.
+    /// The request must wait until the previous transaction's markers are delivered.
     AfterMarkers,
 }
 
@@ -23,7 +23,7 @@ const fn refuse(code: ErrorCode) -> Decided {
 }
 
 impl Transaction {
-    /// InitProducerId for an id that is known. `spare` is a producer id that was never used.
+    /// Handles InitProducerId for an existing transactional ID. `spare` is an unused producer ID, needed if the epoch is exhausted.
     pub(super) fn init(
         &mut self,
         timeout_ms: i32,
@@ -34,6 +34,7 @@ impl Transaction {
         if !is_retry && expected.is_some_and(|expected| expected != self.producer) {
             return refuse(ErrorCode::PRODUCER_FENCED);
         }
+
         match self.state {
             State::Prepare { .. } => Decided::AfterMarkers,
             State::Ongoing => {
@@ -49,11 +50,12 @@ impl Transaction {
         }
     }
 
-    /// Adds at most `room` partitions, or verifies them.
+    /// Adds partitions to the transaction, or only verifies that it includes them. At most `room` partitions may be added.
     pub(super) fn join(&mut self, join: &Join, room: usize, now: Timestamp) -> Decided {
         if let Err(code) = self.check(join.producer) {
             return refuse(code);
         }
+
         let is_ongoing = self.state == State::Ongoing;
         let asked = join.partitions.iter().map(|(id, _)| id);
         let lacking: Vec<_> = asked.filter(|id| !is_ongoing || !self.partitions.contains(*id)).collect();
@@ -66,6 +68,7 @@ impl Transaction {
         if lacking.len() > room {
             return refuse(ErrorCode::CONCURRENT_TRANSACTIONS);
         }
+
         if !is_ongoing {
             (self.state, self.number, self.began, self.previous) =
                 (State::Ongoing, self.number.next(), Some(now), None);
@@ -74,10 +77,10 @@ impl Transaction {
         Decided::Changed(Answer::Joined(self.number, Vec::new()))
     }
 
-    /// EndTxn of V1, in which the producer keeps its epoch.
+    /// Handles EndTxn under transaction protocol V1, in which the producer keeps its epoch.
     pub(super) fn end(&mut self, producer: ProducerIdentity, commits: bool) -> Decided {
         let done = Answer::Producer(producer);
-        // After a restart, Flink repeats a commit of V2 in this version.
+        // After a restart, Flink retries a V2 commit using the V1 protocol and the pre-commit epoch.
         if commits && self.previous == Some(producer) && self.state.outcome() == Some(true) {
             return Decided::Unchanged(done);
         }
@@ -92,7 +95,7 @@ impl Transaction {
         }
     }
 
-    /// EndTxn of V2, after which the producer has the next epoch (KIP-890).
+    /// Handles EndTxn under transaction protocol V2, which bumps the producer's epoch (KIP-890).
     pub(super) fn end_and_bump(
         &mut self,
         producer: ProducerIdentity,
@@ -105,12 +108,13 @@ impl Transaction {
         if let Err(code) = self.check(producer) {
             return refuse(code);
         }
+
         let marked = self.bumped();
         let state = match self.state {
             State::Ongoing => State::Prepare { commits, marked },
             _ if commits => return refuse(ErrorCode::INVALID_TXN_STATE),
             State::Prepare { .. } => return Decided::AfterMarkers,
-            // The producer cannot know whether a batch has begun a transaction. The new epoch fences one that is on its way.
+            // Allow an abort without an ongoing transaction, because the producer cannot know whether one of its batches started one. The epoch bump fences any batch that is still in flight.
             State::Empty | State::Complete { .. } => State::Complete { commits },
         };
         let Some(next) = usable(marked, spare) else { return Decided::Unchanged(Answer::NeedsProducerId) };
@@ -118,7 +122,7 @@ impl Transaction {
         Decided::Changed(Answer::Producer(next))
     }
 
-    /// EndTxn of V2 for a transaction that has ended: by the same request, or by its timeout.
+    /// Handles a V2 EndTxn for a transaction that has already ended, either through an earlier attempt of the same request or by timing out.
     fn end_again(&mut self, commits: bool, spare: Option<ProducerId>) -> Decided {
         match (self.state.outcome(), usable(self.producer, spare)) {
             (None, _) => refuse(ErrorCode::PRODUCER_FENCED),
@@ -132,13 +136,13 @@ impl Transaction {
         }
     }
 
-    /// Aborts the ongoing transaction under a new epoch, which only `previous` may learn.
+    /// Aborts the ongoing transaction and bumps the epoch. Only the producer identified by `previous` may obtain the new epoch.
     pub(super) fn fence(&mut self, previous: Option<ProducerIdentity>) {
         (self.producer, self.previous) = (self.bumped(), previous);
         self.state = State::Prepare { commits: false, marked: self.producer };
     }
 
-    /// Notes that all markers are delivered.
+    /// Completes the transaction after all its markers have been delivered.
     pub(super) fn complete(&mut self) {
         if let State::Prepare { commits, .. } = self.state {
             (self.state, self.partitions) = (State::Complete { commits }, Partitions::default());
@@ -160,7 +164,7 @@ impl Transaction {
     }
 }
 
-/// Returns `wanted`; if the epochs of its id are used up, the first epoch of `spare`.
+/// Returns `wanted` unless its epoch is exhausted, in which case returns `spare` at epoch 0.
 fn usable(wanted: ProducerIdentity, spare: Option<ProducerId>) -> Option<ProducerIdentity> {
     if wanted.epoch < FENCING_ONLY { Some(wanted) } else { spare.map(|id| ProducerIdentity::new(id.0, 0)) }
 }

@@ -1,8 +1,8 @@
-//! The transaction coordinator: which producer has a transactional id, and how its transactions end (decision 17).
+//! The transaction coordinator, which tracks the producer that owns each transactional ID and decides the outcome of its transactions (decision 17).
 //!
-//! The durable state is the last value of each key in a partition of `__transaction_state` ([`record`]). The leader of
-//! that partition has it in memory ([`TransactionShard`]). Pure: time and producer ids come in as arguments, and the
-//! markers that are owed go out as values.
+//! The durable state is the latest value of each key in a `__transaction_state` partition ([`record`]). The leader of that partition keeps the state in memory ([`TransactionShard`]).
+//!
+//! This module is pure: time and producer IDs are passed in as arguments, and the markers to deliver are returned as values.
 
 mod decide;
 pub mod record;

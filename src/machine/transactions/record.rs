@@ -1,4 +1,4 @@
-//! The records of `__transaction_state`, in Kafka's own format. Its readers skip the tagged fields from 10000 on.
+//! The records of `__transaction_state`, in Kafka's format. Tagged fields from 10000 up are specific to Ottla, and Kafka's tools skip them.
 
 use bytes::Bytes;
 
@@ -10,65 +10,65 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::{Wire, message};
 
 const KEY: i16 = 0;
-/// The first version with tagged fields.
+/// The record value version, which is the first version that supports tagged fields.
 const VALUE: i16 = 1;
 
 message! {
-    /// A transactional id's producer and transaction.
+    /// The persisted state of a transactional ID.
     part TransactionValue {
-        /// The producer's id; while markers are owed, the one that they name.
+        /// The producer ID. While markers are pending, this is the producer ID that the markers carry.
         producer_id: i64 [0..],
-        /// Its epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
-        /// After how many milliseconds a transaction is aborted.
+        /// The transaction timeout in milliseconds.
         timeout_ms: i32 [0..],
-        /// The number of its state.
+        /// The numeric code of the transaction state.
         status: i8 [0..],
-        /// Its partitions.
+        /// The partitions in the transaction, grouped by topic.
         topics: Option<Vec<TopicValue>> [0..] [null 0..],
-        /// When it changed last.
+        /// The time of the last update.
         last_update_timestamp: i64 [0..],
-        /// When it began, or -1.
+        /// The time at which the transaction started, or -1.
         start_timestamp: i64 [0..],
-        /// The id that the producer may still know itself by, or -1.
+        /// The previous producer ID, which the producer may still be using, or -1.
         previous_producer_id: i64 [1..] [tag 0] [or -1],
-        /// The id that the producer goes on with, if the markers name another; or -1.
+        /// The producer ID for the next transaction if it differs from the ID in the markers, or -1.
         next_producer_id: i64 [1..] [tag 1] [or -1],
-        /// The epoch that goes with the previous id.
+        /// The epoch that belongs to `previous_producer_id`.
         previous_producer_epoch: i16 [1..] [tag 10000] [or -1],
-        /// The transaction's number.
+        /// The transaction number.
         number: i32 [1..] [tag 10001],
     }
 
     /// Partitions of one topic.
     part TopicValue {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [1..] [tag 10000],
     }
 }
 
-/// Why a record cannot be read.
+/// An error from decoding a `__transaction_state` record.
 #[derive(Debug, thiserror::Error)]
 pub enum Unreadable {
-    /// It is damaged.
+    /// The record is corrupt.
     #[error(transparent)]
     Damaged(#[from] DecodeError),
-    /// A newer version wrote it.
-    #[error("an unknown {0}: {1}")]
+    /// The record has an unknown version or state, which means that a newer release wrote it.
+    #[error("unknown {0}: {1}")]
     Unknown(&'static str, i16),
 }
 
-/// The key of a transactional id.
+/// Encodes the record key for a transactional ID.
 #[must_use]
 pub fn key(id: &Text) -> Bytes {
     encode(KEY, NEVER, id)
 }
 
-/// The value of a transactional id.
+/// Encodes the record value for a transactional ID's state.
 #[must_use]
 pub fn value(of: &Transaction) -> Bytes {
     let named = of.named();
@@ -93,19 +93,20 @@ pub fn value(of: &Transaction) -> Bytes {
     encode(VALUE, VALUE, &value)
 }
 
-/// Reads a record.
+/// Decodes a record into its transactional ID and state.
 ///
 /// # Errors
-/// When it is damaged or of a newer version.
+/// Returns an error if the record is corrupt or was written by a newer release.
 pub fn decode(key: &[u8], value: &[u8]) -> Result<(Text, Transaction), Unreadable> {
     let id = match versioned(key)? {
         (KEY, mut reader) => Text::read(&mut reader, at(KEY, NEVER))?.detached(),
-        (other, _) => return Err(Unreadable::Unknown("version of a key", other)),
+        (other, _) => return Err(Unreadable::Unknown("key version", other)),
     };
     let value = match versioned(value)? {
         (VALUE, mut reader) => TransactionValue::read(&mut reader, at(VALUE, VALUE))?,
-        (other, _) => return Err(Unreadable::Unknown("version of a value", other)),
+        (other, _) => return Err(Unreadable::Unknown("value version", other)),
     };
+
     let named = ProducerIdentity::new(value.producer_id, value.producer_epoch);
     let state = match value.status {
         0 => State::Empty,
@@ -120,6 +121,7 @@ pub fn decode(key: &[u8], value: &[u8]) -> Result<(Text, Transaction), Unreadabl
             partitions.insert(PartitionId { topic: topic.topic_id, partition: PartitionIndex(*at) }, &topic.name);
         }
     }
+
     let given = |id: i64, epoch| (id >= 0).then_some(ProducerIdentity::new(id, epoch));
     let transaction = Transaction {
         producer: given(value.next_producer_id, 0).unwrap_or(named),

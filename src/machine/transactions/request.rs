@@ -1,59 +1,59 @@
-//! What producers, and the leaders of their partitions, ask of a transaction coordinator.
+//! The requests that producers and partition leaders send to the transaction coordinator, and their responses.
 
 use super::transaction::Partitions;
 use crate::ids::{PartitionId, ProducerIdentity, TransactionNumber};
 use crate::protocol::error_code::ErrorCode;
 
-/// A request about one transactional id.
+/// A request that concerns one transactional ID.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// InitProducerId.
+    /// An InitProducerId request.
     Init {
         /// The timeout of the producer's transactions.
         timeout_ms: i32,
-        /// What a running producer is called that wants a new epoch (KIP-360).
+        /// The current ID and epoch of a running producer that requests an epoch bump (KIP-360).
         expected: Option<ProducerIdentity>,
     },
-    /// Adds partitions, or verifies them.
+    /// A request to add partitions to the transaction, or to verify that it includes them.
     Join(Join),
-    /// EndTxn.
+    /// An EndTxn request.
     End {
-        /// The producer.
+        /// The producer ID and epoch.
         producer: ProducerIdentity,
-        /// Commit, or else abort.
+        /// `true` to commit, `false` to abort.
         commits: bool,
-        /// Whether the producer goes on with a new epoch (V2).
+        /// Whether ending the transaction bumps the producer's epoch (transaction protocol V2).
         bumps_epoch: bool,
-        /// The number of the client's connection.
+        /// The sequence number of the client connection that the request arrived on.
         connection: u64,
     },
 }
 
-/// Partitions that a producer is about to write to.
+/// A request to add or verify the partitions that a producer is about to write to.
 #[derive(Clone, Debug)]
 pub struct Join {
-    /// The producer.
+    /// The producer ID and epoch.
     pub producer: ProducerIdentity,
-    /// The partitions.
+    /// The partitions to add or verify.
     pub partitions: Partitions,
-    /// Whether they are added. If not, the answer names those that the transaction lacks.
+    /// Whether to add the partitions. If `false`, they are only verified and the response lists those that are not in the transaction.
     pub adds: bool,
-    /// The number of the client's connection, if the client itself asks.
+    /// The sequence number of the client connection, if the request came directly from the client.
     pub connection: Option<u64>,
 }
 
-/// The answer to a request.
+/// The transaction coordinator's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To InitProducerId and EndTxn: what the producer is called from now on.
+    /// The result of InitProducerId or EndTxn: the ID and epoch that the producer must use from now on.
     Producer(ProducerIdentity),
-    /// To a join: the transaction, and the partitions that it lacks.
+    /// The result of adding or verifying partitions: the transaction number, and the requested partitions that are not in the transaction.
     Joined(TransactionNumber, Vec<PartitionId>),
-    /// Nothing was done: ask again, with a producer id that was never used.
+    /// The request was not applied. The caller must retry it with an unused producer ID.
     NeedsProducerId,
-    /// Nothing was done: the EndTxn came over an old connection, and may be meant for an earlier transaction.
+    /// The EndTxn request was not applied, because it arrived on an old connection and may belong to an earlier transaction.
     OldConnection,
-    /// Nothing but a code.
+    /// A response that consists only of an error code.
     Code(ErrorCode),
 }
 

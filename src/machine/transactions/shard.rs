@@ -1,5 +1,4 @@
-//! The transactional ids of one coordinator partition, as its leader has them in memory: their deadlines, the markers
-//! that are owed, the requests that wait for those, and the limits.
+//! The in-memory state of the transactional IDs in one coordinator partition, held by that partition's leader. It tracks deadlines, pending markers, the requests that wait for those markers, and capacity limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,26 +18,25 @@ use crate::protocol::value::Text;
 
 type Effects = crate::machine::shard::Effects<Answer>;
 
-/// How long a request waits for the markers of the last transaction.
+/// How long a request waits for the previous transaction's markers to be delivered.
 const WAIT_MS: u64 = 500;
-/// After a failover, a producer has this long to find its coordinator, unless its whole timeout is shorter. However
-/// many failovers follow, a transaction outlives its timeout by no more.
+/// The time that a producer gets to find the new coordinator after a failover, capped at its transaction timeout. Even with repeated failovers, a transaction exceeds its timeout by at most this long.
 const GRACE_MS: u64 = 5_000;
-/// How long an idle id is kept: Kafka's `transactional.id.expiration.ms`.
+/// How long an idle transactional ID is retained (Kafka's `transactional.id.expiration.ms`).
 const KEPT_MS: u64 = 7 * 24 * 3_600_000;
-/// How long an idle id is kept when new ones need its room: if it never had a transaction, and if it had.
+/// The minimum idle time before a transactional ID may be evicted from a full shard. IDs that never ran a transaction are evicted sooner.
 const KEPT_WHEN_FULL_MS: [(Use, i64); 2] = [(Use::Never, 60_000), (Use::Earlier, 3_600_000)];
-/// The approximate size of a record without its id and its partitions.
+/// The approximate size of a record, excluding its transactional ID and partitions.
 const RECORD_BYTES: usize = 64;
-/// The most deadlines that one turn sees to: requests wait meanwhile.
+/// The maximum number of deadlines handled in one round, since handling them blocks requests.
 const DUE_AT_ONCE_MAX: usize = 1_000;
 
-/// How much one coordinator partition holds.
+/// The capacity limits of one transaction coordinator partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes of its ids' records, without their partitions.
+    /// The maximum total size of the transactional ID records, excluding their partition lists.
     pub id_bytes: usize,
-    /// Partitions of all transactions that are not complete.
+    /// The maximum total number of partitions across all incomplete transactions.
     pub partitions: usize,
 }
 
@@ -48,32 +46,33 @@ impl Default for Limits {
     }
 }
 
-/// What a transaction coordinator needs besides its records.
+/// The configuration and dependencies of a transaction coordinator.
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
-    /// How much it holds.
+    /// The capacity limits.
     pub limits: Limits,
-    /// The number that the next client's connection to this broker gets.
+    /// The sequence number that this broker will assign to the next client connection.
     pub next_connection: Arc<AtomicU64>,
-    /// Connections with lower numbers were open while this broker last led the partition. Only the first shard of a term
-    /// uses it: a shard that is loaded again has forgotten the connections of this term, so all earlier ones count.
+    /// Connections numbered below this value were open when this broker last led the partition.
+    ///
+    /// Only the first shard loaded in a term uses this value. A reloaded shard has lost track of the current term's connections, so it treats all existing connections as old.
     pub led_until_connection: Arc<AtomicU64>,
-    /// The bug that is planted, if one is.
+    /// The planted bug, if any.
     pub flaws: Flaws,
 }
 
-/// The markers that a coordinator owes for one transaction.
+/// The markers that the coordinator still has to deliver for one transaction.
 #[derive(Clone, Debug)]
 pub struct Debt {
-    /// The transactional id.
+    /// The transactional ID.
     pub id: Text,
-    /// The marker.
+    /// The commit or abort marker.
     pub marker: Marker,
-    /// The partitions that need it.
+    /// The partitions that the marker must be written to.
     pub partitions: Partitions,
 }
 
-/// When an id has had a transaction.
+/// Whether a transactional ID has never had a transaction, had one earlier, or has one now. Determines the eviction order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     Never,
@@ -84,9 +83,9 @@ enum Use {
 #[derive(Debug)]
 struct Entry {
     transaction: Transaction,
-    /// When its transaction is aborted; without one, when it is forgotten.
+    /// The time at which the ongoing transaction times out or, if there is none, at which the ID expires.
     deadline: Option<Moment>,
-    /// The oldest connection over which a V1 EndTxn can be meant for the ongoing transaction.
+    /// The oldest connection on which a V1 EndTxn is accepted for the ongoing transaction.
     connection: u64,
 }
 
@@ -101,7 +100,7 @@ impl Entry {
     }
 }
 
-/// A request that waits for markers.
+/// A request that is waiting for the previous transaction's markers to be delivered.
 #[derive(Debug)]
 struct Waiting {
     request: Request,
@@ -109,23 +108,23 @@ struct Waiting {
     until: Moment,
 }
 
-/// The transactional ids of one coordinator partition.
+/// The transactional IDs of one coordinator partition.
 #[derive(Debug, Default)]
 pub struct TransactionShard {
-    /// Changed only by `take` and `put`, which keep the next four in step.
+    /// The state of each transactional ID. Modify it only through `remove_entry` and `insert_entry`, which keep `deadlines`, `by_use`, `id_bytes` and `partitions` consistent.
     entries: BTreeMap<Text, Box<Entry>>,
     deadlines: BTreeSet<(Moment, Text)>,
     by_use: BTreeSet<(Use, Timestamp, Text)>,
     id_bytes: usize,
     partitions: usize,
-    /// Ids whose markers are not being delivered yet.
+    /// The transactional IDs whose marker delivery has not started yet.
     owed: Vec<Text>,
     waiting: BTreeMap<(Text, Ticket), Waiting>,
     waiting_until: BTreeSet<(Moment, Text, Ticket)>,
     setup: Setup,
 }
 
-/// Transactional ids that are being loaded.
+/// The progress of loading a coordinator's transactional IDs.
 #[derive(Debug)]
 pub struct TransactionLoading {
     now: Now,
@@ -164,6 +163,7 @@ impl Shard for TransactionShard {
         let led_until = setup.led_until_connection.swap(u64::MAX, Ordering::Relaxed);
         let (now, connection) = (loaded.now, setup.next_connection.load(Ordering::Relaxed).min(led_until));
         let mut shard = Self { setup, ..Self::default() };
+
         for (id, mut transaction) in loaded.read {
             if shard.setup.flaws.has(Flaw::MarkersForgotten) {
                 transaction.complete();
@@ -190,9 +190,10 @@ impl Shard for TransactionShard {
             self.waiting.remove(&(id, ticket));
             out.answer(ticket, Answer::Code(ErrorCode::CONCURRENT_TRANSACTIONS));
         }
+
         for _ in 0..DUE_AT_ONCE_MAX {
             let Some((_, id)) = self.deadlines.first().filter(|(at, _)| *at <= heard_until).cloned() else { break };
-            let (id, mut entry) = self.take(&id).expect("an id that is forgotten takes its deadline along");
+            let (id, mut entry) = self.take(&id).expect("every deadline belongs to an existing ID");
             if entry.transaction.state == State::Ongoing {
                 entry.transaction.fence(Some(entry.transaction.producer));
                 self.store(now, id, entry, State::Ongoing, out);
@@ -202,9 +203,9 @@ impl Shard for TransactionShard {
         }
     }
 
-    /// Writes each changed id once, however many requests have changed it.
+    /// Writes one record for each changed transactional ID, regardless of how often it changed in this round.
     fn end_turn(&mut self, out: &mut Effects) {
-        // On a full disk, requests that would add state are refused before they get here: see `adds_state`.
+        // The reserved space is safe to use, because on a full disk requests that would add state are rejected earlier (see `adds_state`).
         out.may_use_reserve = true;
         for id in out.take_changed() {
             out.records.push(Record { key: record::key(&id), value: self.get(&id).map(record::value) });
@@ -213,34 +214,34 @@ impl Shard for TransactionShard {
 }
 
 impl TransactionShard {
-    /// What is known of a transactional id.
+    /// Returns the state of a transactional ID.
     #[must_use]
     pub fn get(&self, id: &str) -> Option<&Transaction> {
         self.entries.get(id).map(|entry| &entry.transaction)
     }
 
-    /// All transactional ids, in order.
+    /// Iterates over all transactional IDs and their states, ordered by ID.
     pub fn all(&self) -> impl ExactSizeIterator<Item = (&Text, &Transaction)> {
         self.entries.iter().map(|(id, entry)| (id, &entry.transaction))
     }
 
-    /// The transactions that are ongoing, or owed markers.
+    /// Iterates over the transactions that are ongoing or have undelivered markers.
     pub fn open(&self) -> impl Iterator<Item = &Transaction> {
         self.used(Use::Now).filter_map(|(_, id)| self.get(id))
     }
 
-    /// Whether a request may store more than the end of a transaction.
+    /// Returns whether a request may write anything other than the end of an ongoing transaction.
     #[must_use]
     pub fn adds_state(&self, id: &str, request: &Request) -> bool {
         let ongoing = self.get(id).filter(|transaction| transaction.state == State::Ongoing);
         match request {
-            // A new producer aborts the ongoing transaction first.
+            // If a transaction is ongoing, InitProducerId only aborts it.
             Request::Init { .. } => ongoing.is_none(),
             Request::Join(join) => {
                 let has_all = |it: &Transaction| join.partitions.iter().all(|(id, _)| it.partitions.contains(id));
                 join.adds && !ongoing.is_some_and(has_all)
             }
-            // Aborting nothing bumps the epoch, as often as a producer likes.
+            // An abort without an ongoing transaction writes an epoch bump, and a producer can repeat that indefinitely.
             Request::End { producer, commits: false, bumps_epoch: true, .. } => self.get(id).is_some_and(|it| {
                 it.producer == *producer && matches!(it.state, State::Empty | State::Complete { .. })
             }),
@@ -248,7 +249,7 @@ impl TransactionShard {
         }
     }
 
-    /// Decides a request, and answers it now or when markers are delivered. `spare`: see [`Answer::NeedsProducerId`].
+    /// Handles a request, responding either immediately or after the pending markers are delivered. `spare` is an unused producer ID (see [`Answer::NeedsProducerId`]).
     pub fn handle(
         &mut self,
         now: Now,
@@ -265,6 +266,7 @@ impl TransactionShard {
             };
             return out.answer(ticket, answer);
         };
+
         let before = entry.transaction.state;
         self.plant(&entry.transaction, &mut request);
         match self.decide(now, &mut entry, &request, spare) {
@@ -311,7 +313,7 @@ impl TransactionShard {
         }
     }
 
-    /// Has a planted bug take a request for a newer one than it is.
+    /// Injects the planted bug, if any, by making a stale request look current.
     fn plant(&self, transaction: &Transaction, request: &mut Request) {
         let has = |flaw| self.setup.flaws.has(flaw);
         let present = transaction.producer.epoch;
@@ -331,8 +333,7 @@ impl TransactionShard {
         }
     }
 
-    /// Takes the debts that are new. To be called when all that was decided is committed: a marker must not show an
-    /// outcome that a failover could take back.
+    /// Returns the markers that have become pending since the last call. Call this only after all decisions are committed, because a marker must not expose an outcome that a failover could roll back.
     pub fn take_debts(&mut self, term: Term) -> Vec<Debt> {
         let owed = std::mem::take(&mut self.owed);
         let debt = |id: Text| {
@@ -345,15 +346,17 @@ impl TransactionShard {
         owed.into_iter().filter_map(debt).collect()
     }
 
-    /// Notes that all partitions have a marker, and decides the requests that waited for it.
+    /// Completes a transaction after `marker` was written to all its partitions, and handles the requests that were waiting for that.
     pub fn delivered(&mut self, now: Now, id: &Text, marker: Marker, out: &mut Effects) {
         let prepared = State::Prepare { commits: marker.commits, marked: marker.producer };
         if !self.get(id).is_some_and(|it| it.state == prepared && Some(it.number) == marker.number) {
             return;
         }
+
         let (id, mut entry) = self.take(id).expect("looked up above");
         entry.transaction.complete();
         self.store(now, id.clone(), entry, prepared, out);
+
         let of_id = (id.clone(), Ticket(0))..=(id, Ticket(u64::MAX));
         let waiting: Vec<_> = self.waiting.extract_if(of_id, |_, _| true).collect();
         for ((id, ticket), Waiting { request, spare, until }) in waiting {
@@ -373,6 +376,7 @@ impl TransactionShard {
             self.take(&idle);
             out.changes(&idle, || idle.len());
         }
+
         let Some(spare) = spare else { return Answer::NeedsProducerId };
         let producer = ProducerIdentity::new(spare.0, 0);
         let transaction = Transaction { producer, timeout_ms, ..Transaction::default() };
@@ -386,13 +390,13 @@ impl TransactionShard {
         Answer::Producer(producer)
     }
 
-    /// The ids of one kind, each with the time of its last change, oldest first.
+    /// Iterates over the transactional IDs in the category `used`, least recently updated first, each with its update time.
     fn used(&self, used: Use) -> impl Iterator<Item = (Timestamp, &Text)> {
         let from = self.by_use.range((used, Timestamp(i64::MIN), Text::default())..);
         from.take_while(move |(other, ..)| *other == used).map(|(_, since, id)| (*since, id))
     }
 
-    /// Notes the debt of an id that has come into its state. Returns for how many milliseconds it may stay in it.
+    /// Handles a transactional ID entering a new state, and queues its markers if the state requires them. Returns the state's timeout in milliseconds, if it has one.
     fn enter_state(&mut self, id: &Text, transaction: &Transaction) -> Option<u64> {
         match transaction.state {
             State::Empty | State::Complete { .. } => Some(KEPT_MS),
@@ -405,7 +409,7 @@ impl TransactionShard {
         }
     }
 
-    /// Puts back an id that has changed since it was in the state `before`, and has it written.
+    /// Reinserts a modified entry whose previous state was `before`, and marks it to be persisted.
     fn store(&mut self, now: Now, id: Text, mut entry: Box<Entry>, before: State, out: &mut Effects) {
         entry.transaction.updated = now.wall;
         if entry.transaction.state != before || before == State::Empty {

@@ -5,7 +5,7 @@ const TIMEOUT_MS: u32 = 60_000;
 const FENCED: Answer = Answer::Code(ErrorCode::PRODUCER_FENCED);
 const CONCURRENT: Answer = Answer::Code(ErrorCode::CONCURRENT_TRANSACTIONS);
 
-/// A coordinator. After each turn, what is stored has to say the same as its memory.
+/// A test coordinator. After every round it asserts that the persisted state matches the in-memory state.
 #[derive(Default)]
 struct Kit {
     shard: TransactionShard,
@@ -81,7 +81,7 @@ fn joined(number: i32) -> Option<Answer> {
     Some(Answer::Joined(TransactionNumber(number), Vec::new()))
 }
 
-/// The id "a" with an ongoing transaction in this epoch.
+/// Creates a coordinator in which the transactional ID "a" has an ongoing transaction at `epoch`.
 fn ongoing(epoch: i16) -> (Kit, ProducerIdentity) {
     let mut kit = Kit::default();
     let first = ProducerIdentity { epoch: ProducerEpoch(epoch), ..producer(kit.init("a", None)) };
@@ -101,7 +101,7 @@ fn the_next_transaction_waits_for_the_markers_but_not_for_ever() {
     assert_eq!(kit.end(first, true), Some(FENCED), "a retry does not end the next transaction");
     kit.end(next, true);
     kit.turn(|shard, now, out| shard.delivered(now, &"a".into(), marker, out));
-    assert_eq!(kit.state(), "PrepareCommit", "nor does an old report");
+    assert_eq!(kit.state(), "PrepareCommit", "a stale delivery report does not complete the next transaction");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_flood_of_ids_is_refused_or_pushes_out_its_own() {
     assert_eq!(kit.add(next, 0), joined(2));
 }
 
-/// Returns the answer to an EndTxn of the old protocol over connection 5, after each of `loads` loads in one term.
+/// Loads the shard `loads` times in one term, then returns the response to a V1 EndTxn on connection 5.
 fn ends_after_a_move(led_until_connection: u64, loads: usize) -> Option<Answer> {
     let mut kit = Kit::default();
     let producer = producer(kit.init("a", None));
@@ -216,10 +216,10 @@ fn ends_after_a_move(led_until_connection: u64, loads: usize) -> Option<Answer> 
 #[test]
 fn after_a_move_an_old_connection_is_refused_only_if_it_was_open_in_an_earlier_term() {
     let refused = Some(Answer::OldConnection);
-    assert_ne!(ends_after_a_move(0, 1), refused, "this broker has never led");
-    assert_ne!(ends_after_a_move(5, 1), refused, "it was opened after this broker led");
-    assert_eq!(ends_after_a_move(6, 1), refused, "it was open while this broker led");
-    assert_eq!(ends_after_a_move(0, 2), refused, "a second load has forgotten this term's connections");
+    assert_ne!(ends_after_a_move(0, 1), refused, "this broker was never the leader");
+    assert_ne!(ends_after_a_move(5, 1), refused, "the connection was opened after this broker's last term");
+    assert_eq!(ends_after_a_move(6, 1), refused, "the connection was open during this broker's last term");
+    assert_eq!(ends_after_a_move(0, 2), refused, "a reload loses track of the current term's connections");
 }
 
 #[test]

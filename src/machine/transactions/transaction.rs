@@ -1,11 +1,11 @@
-//! What a coordinator knows of one transactional id.
+//! The coordinator's state for one transactional ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{PartitionId, PartitionIndex, ProducerIdentity, Timestamp, TopicId, TransactionNumber};
 use crate::protocol::value::Text;
 
-/// The partitions of a transaction, by topic id: a topic that is made again under its name has none of them.
+/// The partitions in a transaction. They are keyed by topic ID, so a topic that is re-created with the same name is not part of the transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partitions(BTreeMap<TopicId, (Text, BTreeSet<i32>)>);
 
@@ -15,24 +15,24 @@ impl Partitions {
         self.0.entry(id.topic).or_insert_with(|| (name.into(), BTreeSet::new())).1.insert(id.partition.0);
     }
 
-    /// Whether the partition is among them.
+    /// Returns whether the set contains the partition `id`.
     #[must_use]
     pub fn contains(&self, id: PartitionId) -> bool {
         self.0.get(&id.topic).is_some_and(|(_, partitions)| partitions.contains(&id.partition.0))
     }
 
-    /// How many there are.
+    /// Returns the number of partitions.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.values().map(|(_, partitions)| partitions.len()).sum()
     }
 
-    /// Each topic with its name and its partitions.
+    /// Iterates over each topic's ID, name and partition indexes.
     pub fn topics(&self) -> impl Iterator<Item = (TopicId, &Text, &BTreeSet<i32>)> {
         self.0.iter().map(|(id, (name, partitions))| (*id, name, partitions))
     }
 
-    /// Each partition with its topic's name.
+    /// Iterates over each partition and the name of its topic.
     pub fn iter(&self) -> impl Iterator<Item = (PartitionId, &Text)> {
         self.topics().flat_map(|(topic, name, partitions)| {
             partitions.iter().map(move |at| (PartitionId { topic, partition: PartitionIndex(*at) }, name))
@@ -40,30 +40,30 @@ impl Partitions {
     }
 }
 
-/// Kafka's states of a transactional id.
+/// The state of a transactional ID, as defined by Kafka.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
-    /// Its producer has not begun a transaction.
+    /// The producer has not started a transaction.
     #[default]
     Empty,
-    /// A transaction has partitions.
+    /// A transaction is in progress and has at least one partition.
     Ongoing,
-    /// The outcome is decided, and markers are owed.
+    /// The outcome is decided, but the markers have not all been delivered.
     Prepare {
-        /// Commit, or else abort.
+        /// `true` for a commit, `false` for an abort.
         commits: bool,
-        /// The producer that the markers name. It differs from the present one if its epochs are used up.
+        /// The producer ID and epoch that the markers carry. Differs from the current producer if the epoch was exhausted and a new ID was assigned.
         marked: ProducerIdentity,
     },
-    /// Every partition has its marker.
+    /// The marker has been written to every partition.
     Complete {
-        /// Commit, or else abort.
+        /// `true` for a commit, `false` for an abort.
         commits: bool,
     },
 }
 
 impl State {
-    /// Kafka's names, by the number in a record. It stores the last two no more than Ottla does.
+    /// Kafka's state names, indexed by the state's code in a record. Neither Kafka nor Ottla persists the last two states.
     pub const NAMES: [&str; 8] = [
         "Empty",
         "Ongoing",
@@ -75,7 +75,7 @@ impl State {
         "PrepareEpochFence",
     ];
 
-    /// Its number in a record.
+    /// Returns the state's code in a record.
     pub(super) const fn number(self) -> u8 {
         match self {
             Self::Empty => 0,
@@ -87,13 +87,13 @@ impl State {
         }
     }
 
-    /// Its name for clients.
+    /// Returns the state name that is reported to clients.
     #[must_use]
     pub fn name(self) -> &'static str {
         Self::NAMES[usize::from(self.number())]
     }
 
-    /// Whether the last transaction commits, once that is decided.
+    /// Returns whether the last transaction commits, or `None` if its outcome is undecided.
     pub(super) const fn outcome(self) -> Option<bool> {
         match self {
             Self::Prepare { commits, .. } | Self::Complete { commits } => Some(commits),
@@ -102,29 +102,29 @@ impl State {
     }
 }
 
-/// A transactional id's producer, and its present or last transaction.
+/// The state of a transactional ID: its producer and its current or most recent transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transaction {
-    /// The only producer that may write.
+    /// The current producer ID and epoch. No other producer may write.
     pub producer: ProducerIdentity,
-    /// What that same producer was called before, while it may not have heard of the change. Never one that was fenced.
+    /// The same producer's previous ID and epoch, kept while the producer may not have received the new ones. Never refers to a producer that was fenced by another.
     pub previous: Option<ProducerIdentity>,
-    /// How far the transaction is.
+    /// The transaction state.
     pub state: State,
-    /// Its number.
+    /// The transaction number.
     pub number: TransactionNumber,
-    /// Its partitions, until it is complete.
+    /// The partitions in the transaction. Cleared when the transaction completes.
     pub partitions: Partitions,
-    /// After how many milliseconds it is aborted.
+    /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
-    /// When it began.
+    /// The time at which the transaction started.
     pub began: Option<Timestamp>,
-    /// When any of this changed last.
+    /// The time of the last update.
     pub updated: Timestamp,
 }
 
 impl Transaction {
-    /// The producer as the transaction's partitions know it.
+    /// Returns the producer ID and epoch by which the transaction's partitions know the producer.
     #[must_use]
     pub const fn named(&self) -> ProducerIdentity {
         match self.state {
