@@ -1,24 +1,15 @@
-//! The interface to the disk: everything that Ottla stores goes through [`Disk`] and [`DiskFile`].
+//! The disk abstraction. All of Ottla's storage I/O goes through [`Disk`] and [`DiskFile`].
 //!
-//! Two implementations pass one contract suite. `MmapDisk` is the real one, with threads of its own and the only
-//! `unsafe` of the crate. `MemDisk` is for tests and the simulation, and has faults: power cuts that keep an arbitrary
-//! subset of unsynced sectors and directory entries, failed syncs, a full disk, flipped bits.
+//! Two implementations pass the same contract tests. `MmapDisk` is the production implementation. It has its own threads and contains the crate's only `unsafe` code. `MemDisk` is used by tests and the simulation and can inject faults: power failures that keep an arbitrary subset of unsynced sectors and directory entries, failed syncs, a full disk, and flipped bits.
 //!
-//! Paths are relative to the data directory, with `/` between parts. The functions of both traits are synchronous and
-//! may block, so async code calls them inside [`Disk::offload`]. Exceptions, cheap by contract: [`DiskFile::write_at`]
-//! of a few hundred KiB into allocated space, [`DiskFile::view`] and [`DiskFile::resident`].
+//! Paths are relative to the data directory and use `/` as the separator. The methods of both traits are synchronous and may block, so async code calls them inside [`Disk::offload`]. The exceptions, which must be cheap, are [`DiskFile::view`], [`DiskFile::resident`], and a [`DiskFile::write_at`] of a few hundred KiB into preallocated space.
 //!
 //! # Durability
-//! - Written bytes are readable at once, through any handle of the same file and through views.
-//! - Written bytes and the file's length survive a power cut after [`DiskFile::sync`] returned `Ok`. The *name* of a
-//!   file or directory (creation, rename, removal) does so only after [`Disk::sync_dir`] of its parent returned `Ok`.
-//! - Any subset of the unsynced 512-byte sectors may survive, each in any of its unsynced versions, but never mixed.
-//!   This includes the zeros of [`DiskFile::set_len`]: a file that was cut and has grown again may show its old bytes.
-//!   A length may survive without the bytes (which are zeros then), and the bytes without the length.
-//! - Any subset of the unsynced names may survive, whatever their order was. A rename survives whole or not at all.
-//! - A failed sync is final. The kernel reports an error once and forgets it: later syncs return `Ok` although the data
-//!   is gone (measured). So the caller must not retry or acknowledge, and the process stops. All later syncs are
-//!   refused, except that of [`Disk::rename_after_failure`].
+//! - Written bytes are readable immediately, through any handle to the same file and through views.
+//! - Written bytes and the file length survive a power failure once [`DiskFile::sync`] has returned `Ok`. A change to a *directory entry* (create, rename, remove) survives only once [`Disk::sync_dir`] on the parent directory has returned `Ok`.
+//! - Any subset of the unsynced 512-byte sectors may survive. A sector may hold any of its unsynced versions, but never a mix of them. This also applies to the zeros from [`DiskFile::set_len`]: a file that was truncated and then extended may show its old bytes. The length may survive without the data (which then reads as zeros), and the data without the length.
+//! - Any subset of the unsynced directory entry changes may survive, regardless of their order. A rename is atomic.
+//! - A failed sync is fatal. The kernel reports the error only once, and later syncs return `Ok` even though the data is lost (confirmed by measurement). The caller must therefore neither retry nor acknowledge the write, and the process exits. All later syncs are rejected, except the one in [`Disk::rename_after_failure`].
 
 mod args;
 #[cfg(test)]
@@ -35,19 +26,19 @@ use bytes::Bytes;
 
 use crate::ids::Timestamp;
 
-/// Work for a disk's own threads.
+/// A unit of blocking work that runs on the disk's I/O threads.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// The queue of a disk that a [`Job`] waits in. Jobs of one lane may run in parallel and in any order.
+/// The queue that a [`Job`] is submitted to. Jobs in the same lane may run in parallel and in any order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// Syncs that acknowledgements wait for.
+    /// Syncs that acknowledgments are waiting for.
     Flush,
-    /// Reads of cold data that a client waits for.
+    /// Reads of cold data that a client is waiting for.
     Read,
-    /// Deletion, index building, scrubbing: no client waits for it.
+    /// Work that no client is waiting for: deletion, index building and scrubbing.
     Background,
-    /// New files, more space, truncations, which appends wait for. They do not queue behind the syncs of other logs.
+    /// File creation, preallocation and truncation. Appends wait for these jobs, so they have their own lane and do not queue behind the syncs of other logs.
     Write,
 }
 
@@ -56,111 +47,96 @@ pub enum Lane {
 pub enum Open {
     /// The file must exist.
     Existing,
-    /// The file must not exist: it is created empty. Its name is durable after [`Disk::sync_dir`] of its parent.
+    /// Creates an empty file, which must not exist yet. The directory entry is durable after [`Disk::sync_dir`] on the parent.
     New,
-    /// The file must exist and is only read; every write to this handle is an error.
+    /// Opens an existing file read-only. Every write through the handle fails.
     ReadOnly,
 }
 
 /// One entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
-    /// The entry's name, without its directory. Names that are not UTF-8 are not listed.
+    /// The file name, without the directory. Names that are not valid UTF-8 are not listed.
     pub name: String,
-    /// Whether it is a directory.
+    /// Whether the entry is a directory.
     pub is_dir: bool,
 }
 
-/// The room on the filesystem that holds the data directory.
+/// The total and free space of the filesystem that holds the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// The filesystem's size.
+    /// The size of the filesystem.
     pub total_bytes: u64,
-    /// What an unprivileged process may still allocate.
+    /// The number of bytes that an unprivileged process can still allocate.
     pub free_bytes: u64,
 }
 
-/// A data directory. See the module's documentation for what is durable when.
+/// A data directory. See the module documentation for the durability guarantees.
 ///
 /// # Errors
-/// Every function returns the operating system's error. `ErrorKind::StorageFull` also means an exhausted quota.
-/// `NotFound` and `AlreadyExists` are used as by `std::fs`.
+/// Every method returns the operating system's error. An exceeded disk quota is reported as `ErrorKind::StorageFull`. `NotFound` and `AlreadyExists` have the same meaning as in `std::fs`.
 pub trait Disk: Debug + Send + Sync + 'static {
-    /// Creates a directory and its missing parents, if it does not exist. Durable after `sync_dir` of each parent.
+    /// Creates a directory and any missing parents, unless it already exists. The change is durable after `sync_dir` on each parent.
     fn create_dir_all(&self, dir: &str) -> io::Result<()>;
-    /// A directory's entries, sorted by name. `""` is the data directory itself: `NotFound` if another has replaced it.
+    /// Returns the entries of a directory, sorted by name. `""` refers to the data directory, and fails with `NotFound` if a different directory has replaced it.
     fn list(&self, dir: &str) -> io::Result<Vec<DirEntry>>;
-    /// Opens a file. Handles are cheap: an implementation may close the descriptor and the map of a file without
-    /// unsynced writes, and open them again on use. After [`Disk::remove_file`] views stay valid, but reads and writes
-    /// through an open handle may return `NotFound`.
+    /// Opens a file. Handles are cheap, because an implementation may close the descriptor and the memory map of a file that has no unsynced writes and reopen them on demand. After [`Disk::remove_file`], views remain valid, but reads and writes through an open handle may return `NotFound`.
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>>;
-    /// Renames a file or directory, replacing a file at `to` (callers make sure that it is not a directory). Atomic;
-    /// durable after `sync_dir` of both parents. Open handles follow.
+    /// Atomically renames a file or directory, replacing any file at `to`. The caller must ensure that `to` is not a directory. The rename is durable after `sync_dir` on both parents. Open handles remain valid.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Removes a file's name. Views of its bytes stay valid.
+    /// Unlinks a file. Existing views of the file remain valid.
     fn remove_file(&self, path: &str) -> io::Result<()>;
-    /// Removes a directory and all below it, one by one: an error or a crash in between leaves some of it.
+    /// Removes a directory recursively. This is not atomic: an error or a crash can leave some entries behind.
     fn remove_dir_all(&self, dir: &str) -> io::Result<()>;
-    /// Makes the names in a directory durable. Blocks. A failure is final, as for [`DiskFile::sync`].
+    /// Makes the entries of a directory durable. This call blocks. A failure is fatal, as it is for [`DiskFile::sync`].
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
-    /// Renames a file at the top of the data directory and makes that durable, even after a failed sync: this is how
-    /// the broker notes that one has failed. The file's bytes were synced before. If only the sync fails, the new name
-    /// lasts as long as the system runs.
+    /// Durably renames a top-level file in the data directory, even after a failed sync. The broker uses this to record that a sync has failed. The file's contents must already be synced. If the rename succeeds but its sync fails, the new name remains visible until the system goes down.
     fn rename_after_failure(&self, from: &str, to: &str) -> io::Result<()>;
-    /// The filesystem's size and free space.
+    /// Returns the size and free space of the filesystem.
     fn space(&self) -> io::Result<Space>;
-    /// When a file was last written to, by the system's clock; `None` if the disk has no clock.
+    /// Returns the modification time of a file according to the system clock, or `None` if the disk has no clock.
     fn modified(&self, path: &str) -> io::Result<Option<Timestamp>>;
-    /// Takes the exclusive lock on a file (created if missing) that keeps a second process out of the data directory,
-    /// until the returned guard is dropped or the process ends. `ErrorKind::WouldBlock` if another process holds it.
+    /// Takes an exclusive lock on a file, creating the file if needed, to keep a second process out of the data directory. The lock is held until the returned guard is dropped or the process exits. Fails with `ErrorKind::WouldBlock` if another process holds the lock.
     fn lock(&self, path: &str) -> io::Result<Box<dyn Any + Send + Sync>>;
-    /// Runs a job on the disk's own threads (`MmapDisk`) or on the simulation's clock (`MemDisk`), never inside this
-    /// call unless a test asked for that. Queues are unbounded: callers limit their waiting jobs (one flush per
-    /// partition, one read per connection).
+    /// Schedules a job on the disk's I/O threads (`MmapDisk`) or on the simulated clock (`MemDisk`). The job never runs inline unless a test has configured that. The queues are unbounded, so callers must limit their pending jobs (one flush per partition, one read per connection).
     fn offload(&self, lane: Lane, job: Job);
 
-    /// Closes the descriptors of files that [allow it](DiskFile::close_when_idle), if unused since the last call.
+    /// Closes the descriptor of each file that has [opted in](DiskFile::close_when_idle) and has not been used since the previous call.
     fn close_idle(&self) {}
 }
 
-/// An open file. See the module's documentation for what is durable when.
+/// An open file. See the module documentation for the durability guarantees.
 pub trait DiskFile: Debug + Send + Sync + 'static {
-    /// The file's length: the highest byte written (or set), not what is allocated.
+    /// Returns the length of the file, as determined by writes and `set_len`. Preallocated space is not included.
     fn len(&self) -> io::Result<u64>;
-    /// Whether the file has no bytes.
+    /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Writes all of `bufs`, one after the other, from `pos`. On an error any part may have been written.
+    /// Writes all of `bufs` contiguously, starting at `pos`. After an error, any part of the data may have been written.
     fn write_at(&self, pos: u64, bufs: &[io::IoSlice<'_>]) -> io::Result<()>;
-    /// Reads up to `buf.len()` bytes from `pos`; fewer only at the file's end.
+    /// Reads up to `buf.len()` bytes starting at `pos`. A short read happens only at the end of the file.
     fn read_at(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize>;
-    /// Reads as [`DiskFile::read_at`] does, but from the device instead of the page cache, as far as the system can,
-    /// and without filling that cache. For background checks of synced bytes.
+    /// Reads like [`DiskFile::read_at`], but bypasses the page cache where the system supports it, and does not populate the cache. Used for background verification of synced data.
     fn read_direct(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize>;
-    /// Reserves space for `pos..pos+len`, so that later writes there cannot run out of it. The file's length stays.
+    /// Preallocates space for `pos..pos+len`, so that later writes to that range cannot fail on a full disk. The file length does not change.
     fn allocate(&self, pos: u64, len: u64) -> io::Result<()>;
-    /// Cuts or extends (with zeros) the file. Cutting also frees space allocated past `len`. The caller makes sure that
-    /// no view covers the bytes that are cut.
+    /// Truncates the file, or extends it with zeros. Truncation also frees space preallocated beyond `len`. The caller must ensure that no view covers the truncated bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// A read-only view of bytes that have been written and will not change while the view lives. Callers must not read
-    /// through it, only hand it to the kernel (`writev`): if a page cannot be read from the device, that call returns
-    /// an error, while the process itself would get a signal.
+    /// Returns a read-only view of a byte range. The range must already be written and must not change while the view exists. Callers must only pass the view to the kernel (`writev`) and never dereference it: an unreadable page makes the system call fail, whereas a direct access would raise a signal.
     ///
     /// # Errors
-    /// If the file cannot be mapped. A range past the file's end need not be an error, so the caller makes sure that
-    /// all of it has been written. `MemDisk` panics if it has not.
+    /// Fails if the file cannot be mapped. A range beyond the end of the file is not necessarily an error, so the caller must ensure that the whole range has been written. `MemDisk` panics on such a range.
     fn view(&self, pos: u64, len: usize) -> io::Result<Bytes>;
-    /// Whether all of `pos..pos+len` is in memory, so that sending it does not wait for the device.
+    /// Returns whether all of `pos..pos+len` is in the page cache, so that sending it will not block on the device.
     fn resident(&self, pos: u64, len: u64) -> io::Result<bool>;
-    /// Drops the file's clean pages from memory, so that the next `read_at` reads from the device. Unsynced pages stay,
-    /// and so may pages that another process or an older view uses: to see the device's bytes, have no views.
+    /// Evicts the file's clean pages from the page cache, so that the next `read_at` reads from the device. Dirty pages stay cached, and so may pages in use by another process or an older view. To be sure of reading from the device, drop all views first.
     fn evict(&self) -> io::Result<()>;
-    /// Makes the written bytes and the file's length durable (`fdatasync`). Blocks. A failure is final.
+    /// Makes the written bytes and the file length durable (`fdatasync`). This call blocks. A failure is fatal.
     fn sync(&self) -> io::Result<()>;
-    /// Keeps the descriptor open where idle ones are closed, for a file that the broker cannot go on without.
+    /// Prevents the descriptor from being closed when idle. Use this for files that the broker cannot run without.
     fn keep_open(&self) {}
 
-    /// Lets [`Disk::close_idle`] close the descriptor, for a file that is not appended to any more.
+    /// Allows [`Disk::close_idle`] to close the descriptor. Use this for files that are no longer appended to.
     fn close_when_idle(&self) {}
 }

@@ -1,7 +1,6 @@
-//! Copies cleaned batches from one replica to another, by offset: their files end at different offsets.
+//! Copies cleaned batches from one replica to another. The copy is addressed by offset rather than by file, because segment boundaries differ between replicas.
 //!
-//! The lender may clean meanwhile. It then removes records that are superseded behind the copy's end, and tombstones
-//! whose values were gone before the copy began. The borrower would remove the same.
+//! The source replica may run compaction during the copy. This is safe, because compaction then removes only records that are superseded after the end of the copied range, and tombstones whose values were removed before the copy began. The destination replica would remove the same records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,28 +17,28 @@ use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
-/// Entries of a replica's cleaned segments.
+/// A chunk of entries that a source replica has read from its cleaned segments for a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lent {
-    /// The entries, as they are stored.
+    /// The entries, in their on-disk format.
     pub entries: Bytes,
-    /// No other record lies between the first offset that was asked for and this one.
+    /// The offset at which the next chunk starts. This chunk holds every record from the requested start offset up to this offset.
     pub next: Offset,
-    /// Whether a segment of the lender ends there.
+    /// Whether a segment of the source replica ends at `next`.
     pub ends_segment: bool,
-    /// The lender's cleaned end, before it read them.
+    /// The source replica's cleaned end offset, sampled before it read the entries.
     pub end: Offset,
-    /// Its horizon at that time.
+    /// The source replica's tombstone horizon, sampled together with `end`.
     pub horizon: Offset,
-    /// The size of its cleaned segments.
+    /// The total size of the source replica's cleaned segments.
     pub size_bytes: u64,
 }
 
 impl Log {
-    /// Reads about `max_bytes` of cleaned entries, from the start of a range on. Blocks, unless the range is empty.
+    /// Reads about `max_bytes` of cleaned entries from the start of `range`, for another replica to copy. This call blocks unless the range is empty.
     ///
     /// # Errors
-    /// If they are damaged here, or the disk fails.
+    /// Fails if the local entries are corrupt, or on an I/O error.
     pub fn lend_cleaned(&self, range: Range<Offset>, max_bytes: u64) -> Result<Lent, CleanError> {
         self.despite_swaps(|| {
             let cleaned = self.cleaned();
@@ -53,6 +52,7 @@ impl Log {
             if range.is_empty() || range.end > cleaned.end {
                 return Ok(lent);
             }
+
             let mut entries = Vec::new();
             let scanned = self.scan(range.clone(), max_bytes, |_, entry| {
                 let fits = entries.is_empty() || (entries.len() + entry.len()) as u64 <= max_bytes;
@@ -65,10 +65,10 @@ impl Log {
     }
 }
 
-/// A copy under way, at the replica that gets it.
+/// The destination replica's state for an in-progress copy of cleaned segments.
 pub struct CleanedCopy {
     log: Arc<Log>,
-    /// The cleaned end after the copy. A lender that has cleaned less may have values whose tombstones are gone here.
+    /// The cleaned end offset after the copy. The source must have compacted at least this far, or it could send values whose tombstones this replica has already removed.
     end: Offset,
     next: Offset,
     out: Option<SegmentWriter>,
@@ -76,14 +76,14 @@ pub struct CleanedCopy {
 }
 
 impl CleanedCopy {
-    /// Begins a copy that replaces all cleaned segments, up to an offset at which a producer's batch began.
+    /// Starts a copy that replaces all cleaned segments up to `end`, which must be the base offset of a producer batch.
     #[must_use]
     pub fn whole(log: &Arc<Log>, end: Offset) -> Self {
         let swap = Swap { after: None, offsets: Offset(0)..end, segments: Vec::new(), horizon: end };
         Self { log: Arc::clone(log), end, next: Offset(0), out: None, swap }
     }
 
-    /// Begins a copy that replaces the cleaned segment with this offset, if there is one and it is damaged.
+    /// Starts a copy that replaces the cleaned segment containing `offset`. Returns `None` if there is no such segment or it is not corrupt.
     #[must_use]
     pub fn of_damaged(log: &Arc<Log>, offset: Offset) -> Option<Self> {
         let shared = log.shared();
@@ -95,36 +95,38 @@ impl CleanedCopy {
         Some(Self { log: Arc::clone(log), end: state.end, next: swap.offsets.start, out: None, swap })
     }
 
-    /// The offsets that are still missing.
+    /// Returns the range of offsets that remains to be copied.
     #[must_use]
     pub fn wanted(&self) -> Range<Offset> {
         self.next..self.swap.offsets.end
     }
 
-    /// Writes what was lent of [`CleanedCopy::wanted`]. Blocks.
+    /// Writes a chunk that the source replica returned for [`CleanedCopy::wanted`]. This call blocks.
     ///
     /// # Errors
-    /// Why the copy has ended.
+    /// Fails if the chunk is invalid or cannot be written. Any error aborts the copy.
     pub fn take(&mut self, lent: &Lent) -> Result<(), CleanError> {
         if lent.end < self.end {
-            return Err(CleanError::Unfit("that replica has not cleaned as far"));
+            return Err(CleanError::Unfit("the source replica has not compacted far enough"));
         }
         if lent.next <= self.next || lent.next > self.wanted().end {
-            return Err(CleanError::Unfit("other offsets were asked for"));
+            return Err(CleanError::Unfit("the offsets do not match the requested range"));
         }
+
         self.swap.horizon = self.swap.horizon.min(lent.horizon);
         let mut out = self.out.take().map_or_else(|| SegmentWriter::create(&self.log, self.next), Ok)?;
-        // The records are not looked at, so any may be a tombstone.
+        // The records are not parsed, so assume that any of them may be a tombstone.
         out.expires(self.next);
         let mut rest = &lent.entries[..];
         while !rest.is_empty() {
             let (header, records) = take_entry(&mut rest)
                 .filter(|(it, _)| it.base_offset < lent.next.0)
-                .ok_or(CleanError::Unfit("an entry is damaged"))?;
+                .ok_or(CleanError::Unfit("an entry is corrupt"))?;
             if kind_of(&header).is_none() {
                 out.keep(&header, records)?;
             }
         }
+
         self.next = lent.next;
         if lent.ends_segment || self.wanted().is_empty() {
             self.swap.segments.push(out.finish(self.next, Flaws::NONE)?);
@@ -134,18 +136,18 @@ impl CleanedCopy {
         Ok(())
     }
 
-    /// Returns the swap that puts the copy in place.
+    /// Returns the swap that installs the copied segments.
     ///
     /// # Panics
-    /// If offsets are still missing.
+    /// Panics if the copy is incomplete.
     #[must_use]
     pub fn into_swap(self) -> Swap {
-        assert!(self.wanted().is_empty(), "compaction-loss: a copy is swapped in whole");
+        assert!(self.wanted().is_empty(), "compaction-loss: a copy must be complete before it is swapped in");
         self.swap
     }
 }
 
-/// Takes the first entry if it is whole, and returns its header and what follows that.
+/// Splits off the first entry and returns its header and body. Returns `None` if the entry is truncated or corrupt.
 fn take_entry<'a>(entries: &mut &'a [u8]) -> Option<(BatchHeader, &'a [u8])> {
     let header = BatchHeader::parse(entries).ok()?;
     let entry = entries.split_off(..header.size_bytes()).filter(|entry| is_intact(entry))?;

@@ -1,4 +1,4 @@
-//! How much of a log is not cleaned, and how much of that may be.
+//! Measures the dirty (uncompacted) part of a log and how much of it is eligible for compaction.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,29 +9,28 @@ use crate::log::error::LogError;
 use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 
-/// The part of a log behind its cleaned end.
+/// Statistics about the dirty part of a log, which is the part after the cleaned end offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dirty {
-    /// Its size.
+    /// The size of the dirty part.
     pub bytes: u64,
-    /// The time of the first batch of its first segment, if that has one.
+    /// The timestamp of the first batch in the first dirty segment, if it has one.
     pub since: Option<Timestamp>,
-    /// The same for the active segment.
+    /// The timestamp of the first batch in the active segment, if it has one.
     pub active_since: Option<Timestamp>,
-    /// The size of what may be cleaned.
+    /// The number of dirty bytes that are eligible for compaction.
     pub cleanable_bytes: u64,
-    /// Where that ends, if there is any.
+    /// The end offset of the cleanable range, or `None` if nothing is cleanable.
     pub cleanable_end: Option<Offset>,
-    /// Whether a sealed segment is left out because its records are too young.
+    /// Whether a sealed segment was excluded because its records are too recent.
     pub is_too_young: bool,
 }
 
 impl Log {
-    /// Looks at what is dirty from `stable.start` on. Sealed segments may be cleaned up to `stable.end`, if they have no
-    /// record later than `older_than`. Blocks: timestamps are in the files.
+    /// Measures the dirty part of the log, starting at `stable.start`. A sealed segment is cleanable up to `stable.end` if none of its records is newer than `older_than`. This call blocks, because it reads timestamps from the segment files.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// Returns any I/O error from the disk.
     pub fn dirty(&self, stable: Range<Offset>, older_than: Option<Timestamp>) -> Result<Dirty, LogError> {
         let from = stable.start.max(self.cleaned().end);
         let segments: Vec<Arc<Segment>> = self.shared().readable_from(from).cloned().collect();
@@ -42,6 +41,7 @@ impl Log {
             if end <= start {
                 continue;
             }
+
             let since = || self.first_timestamp_of(&segment).map(|time| Some(time).filter(|time| time.0 >= 0));
             if dirty.bytes == 0 {
                 dirty.since = since()?;
@@ -60,7 +60,7 @@ impl Log {
         Ok(dirty)
     }
 
-    /// The lowest offset in the cleaned segments at which a horizon above it may remove something.
+    /// Returns the offset of the first tombstone or transaction marker in the cleaned segments that may be removed once the tombstone horizon passes it.
     #[must_use]
     pub fn first_expiring(&self) -> Option<Offset> {
         self.shared().cleaned.segments.iter().find_map(|segment| segment.cleaned.as_ref()?.first_expiring)

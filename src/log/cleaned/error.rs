@@ -1,22 +1,22 @@
-//! Why cleaning, or a copy of cleaned segments, has stopped.
+//! Errors from compaction and from copying cleaned segments between replicas.
 
 use std::io;
 
 use crate::log::error::{LogError, ReadError};
 
-/// Why cleaned segments were not written. What was swapped in before stays.
+/// An error while writing cleaned segments. Segments that were already swapped in are kept.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// Segments that the work rests on were replaced or deleted. It can begin again.
-    #[error("the segments have changed meanwhile")]
+    /// The input segments were replaced or deleted concurrently. The operation can be restarted.
+    #[error("the segments were changed concurrently")]
     Superseded,
-    /// The disk lacks room for the new segments, which take about so many bytes.
+    /// The disk has too little free space for the new segments. The value is their estimated size in bytes.
     #[error("{0} bytes must be free on the disk")]
     Room(u64),
-    /// Another replica has lent what does not fit.
-    #[error("what was lent does not fit: {0}")]
+    /// The entries to be written are invalid, or do not match the range requested from the source replica.
+    #[error("invalid data for a cleaned segment: {0}")]
     Unfit(&'static str),
-    /// The log is damaged or closed, or its disk has failed.
+    /// The log is corrupt or closed, or its disk has failed.
     #[error(transparent)]
     Log(#[from] LogError),
 }

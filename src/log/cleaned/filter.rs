@@ -1,4 +1,4 @@
-//! What stays of a batch.
+//! Decides which records of a batch survive compaction.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,10 +14,10 @@ use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 use crate::protocol::compression::Compression;
 use crate::protocol::record::{Keyed, take_keyed};
 
-/// The most that a batch is unpacked to: as much as Produce ever allows. All replicas must agree on it.
+/// The maximum decompressed size of a batch, equal to the highest limit that Produce can allow. All replicas must use the same value.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
-/// The records of a batch, unpacked and checked.
+/// The decompressed and validated records of a batch.
 pub(super) struct Unpacked<'a> {
     base: Offset,
     codec: Compression,
@@ -25,8 +25,7 @@ pub(super) struct Unpacked<'a> {
 }
 
 impl<'a> Unpacked<'a> {
-    /// `None` if the records cannot be read although the CRC is right. Before a topic is compacted, Produce unpacks only
-    /// some of its batches.
+    /// Decompresses and validates a batch. Returns `None` if the records cannot be parsed even though the CRC is valid. Such batches can exist because Produce decompresses only a sample of the batches until compaction is enabled for a topic.
     pub(super) fn new(header: &BatchHeader, batch: &'a [u8]) -> Option<Self> {
         let (codec, mut plain) = (header.compression().ok()?, Cow::Borrowed(&batch[HEADER_BYTES..]));
         if codec != Compression::None {
@@ -34,6 +33,7 @@ impl<'a> Unpacked<'a> {
             codec.unpack(&plain, UNPACKED_BYTES_MAX).ok()?.read_to_end(&mut unpacked).ok()?;
             plain = Cow::Owned(unpacked);
         }
+
         let (mut rest, mut last) = (&*plain, -1);
         for _ in 0..header.record_count {
             last = Some(take_keyed(&mut rest).ok()?.offset_delta).filter(|delta| *delta > last)?;
@@ -49,13 +49,13 @@ impl<'a> Unpacked<'a> {
     }
 }
 
-/// Takes the markers and committed batches of a log, from its start on.
+/// Filters batches during compaction. It must be given the log's transaction markers and committed batches in order, from the start of the log.
 pub(super) struct Filter {
     pub(super) newest: KeyMap,
     horizon: Offset,
-    /// Producers of which records were kept since their last marker.
+    /// The producers that have had records retained since their last transaction marker.
     unmarked: BTreeSet<i64>,
-    /// Whether a batch has stayed whose keys are not known. Any later tombstone may delete one of them.
+    /// Whether an unparsable batch has been retained. Its keys are unknown, so every later tombstone must be kept in case it deletes one of them.
     has_unread: bool,
     kept: Vec<u8>,
     flaws: Flaws,
@@ -66,7 +66,7 @@ impl Filter {
         Self { newest, horizon, unmarked: BTreeSet::new(), has_unread: false, kept: Vec::new(), flaws }
     }
 
-    /// Writes what stays of a batch.
+    /// Writes the records of `batch` that survive compaction to `out`.
     pub(super) fn write(
         &mut self,
         header: &BatchHeader,
@@ -90,6 +90,7 @@ impl Filter {
         let Some((header, records)) = left else {
             return Ok(());
         };
+
         if header.is_transactional() && !header.is_control() {
             self.unmarked.insert(header.producer_id);
         }
@@ -107,7 +108,7 @@ impl Filter {
         stays
     }
 
-    /// Puts the records that stay into `kept`, byte for byte, and returns their header. Those without a key stay.
+    /// Copies the surviving records verbatim into `kept` and returns the batch header for them. Records without a key always survive.
     fn keep_records(&mut self, header: &BatchHeader, unpacked: &Unpacked<'_>, out: &mut SegmentWriter) -> BatchHeader {
         let (mut record_count, mut last_offset_delta, mut latest) = (0, 0, i64::MIN);
         self.kept.clear();
@@ -124,7 +125,7 @@ impl Filter {
             }
             self.kept.extend_from_slice(record.bytes);
             record_count += 1;
-            // Some clients go on behind the last record, not behind the batch: they would get it again and again.
+            // End the batch at its last retained record. Some clients resume after the last record rather than after the batch, and would otherwise fetch the same batch forever.
             last_offset_delta = record.offset_delta;
             latest = latest.max(header.base_timestamp.saturating_add(record.timestamp_delta));
         }

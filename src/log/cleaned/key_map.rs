@@ -1,20 +1,18 @@
-//! The newest offset of each key, in a table that grows up to a given size.
+//! A size-bounded hash table that maps each record key to its latest offset.
 //!
-//! A key is known by its 128-bit SipHash. Clients do not know the secret, so they cannot make two keys collide; by
-//! chance, that happens in one of 10^23 passes over 100 million keys. A `HashMap` cannot keep to a given size.
+//! Keys are identified by their 128-bit SipHash. Clients do not know the hash secret, so they cannot craft collisions. A random collision occurs in about one of 10^23 passes over 100 million keys. `HashMap` is not used because its memory use cannot be bounded.
 
 use siphasher::sip128::SipHasher13;
 
 use crate::ids::Offset;
 
-/// Both halves of a hash, and the offset plus one. Zeros are a free slot, so that pages stay untouched until needed.
+/// The two halves of the key hash, followed by the offset plus one. An all-zero slot is free, so memory pages are not touched until they are needed.
 type Slot = [u64; 3];
 
-/// Memory for each key: a fifth of the slots stay free.
+/// The memory needed per key, at a load factor of 80%.
 pub(super) const KEY_BYTES: usize = size_of::<Slot>() * 5 / 4;
 
-/// A table that is much too large misses the processor's caches with each key. It grows in few steps, so that the old
-/// one is small beside the new.
+/// The factor by which the table grows. It starts small because an oversized table causes a CPU cache miss for every key. The factor is large so that the old table adds little memory while it is rehashed into the new one.
 const GROWTH: usize = 8;
 
 pub(super) struct KeyMap {
@@ -37,7 +35,7 @@ impl KeyMap {
         self.keys + keys <= self.capacity
     }
 
-    /// Notes a key's next record. The caller has asked for room.
+    /// Records `offset` as the latest offset of `key`. The caller must first check that the map has capacity for the key.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) {
         if self.slots.len() < slots_for(self.capacity.min(self.keys + 1)) {
             self.grow();
@@ -45,11 +43,11 @@ impl KeyMap {
         let [low, high] = self.hash(key);
         let at = self.find([low, high]);
         self.keys += usize::from(self.slots[at][2] == 0);
-        assert!(self.keys <= self.capacity, "a search ends at a free slot");
+        assert!(self.keys <= self.capacity, "the table must keep a free slot so that probing terminates");
         self.slots[at] = [low, high, offset.next().0.cast_unsigned()];
     }
 
-    /// Whether the key has a record behind this offset.
+    /// Returns whether `key` has a record at an offset greater than `than`.
     pub(super) fn has_newer(&self, key: &[u8], than: Offset) -> bool {
         self.keys > 0 && self.slots[self.find(self.hash(key))][2] > than.next().0.cast_unsigned()
     }
@@ -71,9 +69,9 @@ impl KeyMap {
         self.hasher.hash(key).as_u64().into()
     }
 
-    /// Returns the slot that has a hash, or is free for it.
+    /// Returns the index of the slot that holds `hash`, or of the free slot where it would be inserted.
     fn find(&self, hash: [u64; 2]) -> usize {
-        let mut at = usize::try_from(hash[0] % self.slots.len() as u64).expect("below a length");
+        let mut at = usize::try_from(hash[0] % self.slots.len() as u64).expect("a slot index fits in usize");
         while self.slots[at][2] != 0 && self.slots[at][..2] != hash {
             at = (at + 1) % self.slots.len();
         }

@@ -1,4 +1,4 @@
-//! The list of a log's cleaned segments, as the journal stores it.
+//! The manifest of a log's cleaned segments, which is stored in the journal.
 
 use bytes::BufMut;
 
@@ -7,26 +7,26 @@ use crate::log::codec::{Malformed, Reader, put_count};
 use crate::log::entry::Point;
 use crate::log::name::SegmentName;
 
-/// A log's cleaned segments.
+/// The persistent list of a log's cleaned segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::log) struct Manifest {
-    /// The cleaned end. It stays when retention has deleted all files.
+    /// The cleaned end offset. It is preserved even after retention has deleted every file.
     pub(in crate::log) end: Offset,
-    /// No tombstone is left below this offset.
+    /// The tombstone horizon: all tombstones below this offset have been removed.
     pub(in crate::log) horizon: Offset,
-    /// Oldest first.
+    /// The cleaned segments, oldest first.
     pub(in crate::log) files: Vec<CleanedFile>,
 }
 
-/// One cleaned segment. Its entries have no Raft index: they are counted from 0.
+/// The metadata of one cleaned segment. Its entries have no Raft index and are numbered from 0 instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::log) struct CleanedFile {
-    /// Its generation is a number that no other file of the log has.
+    /// The segment name. Its generation number is unique among the log's files.
     pub(in crate::log) name: SegmentName,
     pub(in crate::log) end: Point,
-    /// The first tombstone, or marker without records: a horizon above it removes something.
+    /// The offset of the first tombstone, or of the first transaction marker whose records are gone. It can be removed once the tombstone horizon passes it.
     pub(in crate::log) first_expiring: Option<Offset>,
-    /// The first entry of each leader epoch, which no batch's CRC covers.
+    /// The first entry of each leader epoch. This is stored because the batch CRC does not cover the leader epoch.
     pub(in crate::log) terms: Vec<(RaftIndex, Term)>,
 }
 

@@ -1,13 +1,13 @@
-//! Compaction: the cleaned segments of a log, which hold all offsets below its *cleaned end* (decision 20).
+//! Log compaction. A log's cleaned segments cover all offsets below its *cleaned end offset* (decision 20).
 //!
-//! - `manifest`: their list in the journal. `set`: the open ones. `swap`: how new ones replace old ones.
-//! - `pass`: one pass of the cleaner, which uses `scan`, `key_map`, `filter` and `writer`. `dirty`: what is left to do.
-//! - `copy`: cleaned batches from one replica to another.
+//! - `manifest` is the list of cleaned segments in the journal, `set` holds the open segments, and `swap` replaces old segments with new ones.
+//! - `pass` runs one compaction pass, using `scan`, `key_map`, `filter` and `writer`. `dirty` measures the part of the log that is not compacted yet.
+//! - `copy` copies cleaned batches from one replica to another.
 //!
 //! # Invariants
-//! - Below the cleaned end each key has one record at most, and no record is aborted.
-//! - Each cleaned segment begins where the one before it ends. It is durable before it is listed.
-//! - Raft's log begins at or below the cleaned end, or else at or below log start.
+//! - Below the cleaned end offset, each key has at most one record, and there are no aborted records.
+//! - Each cleaned segment starts where the previous one ends, and is durable before it is added to the manifest.
+//! - The Raft log starts at or below either the cleaned end offset or the log start offset.
 
 mod copy;
 mod dirty;

@@ -1,4 +1,4 @@
-//! Random writes, cleanings, purges, retention and restarts, compared with the model; also ended at each operation.
+//! Runs random writes, compactions, purges, retention and restarts, and compares the log with a model. Some tests also inject a crash at every disk operation.
 //!
 //! `OTTLA_CLEANER_SEEDS` multiplies the number of runs.
 
@@ -21,10 +21,10 @@ struct Run {
     replica: Replica,
     dice: Dice,
     flaws: Flaws,
-    /// It reads a little after each step of the cleaner. Without it, nothing is checked during the run.
+    /// A consumer that fetches a little after each compaction step. If it is `None`, reads are not checked during the run.
     consumer: Option<Consumer>,
     passes: usize,
-    /// How often the consumer has reached the end.
+    /// The number of times the consumer has reached the end of the log.
     tables: usize,
 }
 
@@ -37,7 +37,7 @@ impl Run {
         let batches = 6 + self.dice.below(10);
         self.replica.write(&mut self.dice, batches)?;
         self.decide();
-        // A replica may skip a cleaning, or the rest of one.
+        // A replica may skip a compaction, or abandon one partway through.
         while !self.replica.is_done() && !self.dice.one_in(12) {
             self.pass()?;
         }
@@ -56,7 +56,7 @@ impl Run {
         self.replica.check_files()
     }
 
-    /// A restart would forget the fault that is planned.
+    /// Runs a round without restarting, because a restart would clear the scheduled fault.
     fn round_without_restart(&mut self) -> Outcome {
         self.replica.write(&mut self.dice, 12)?;
         self.decide();
@@ -111,7 +111,7 @@ impl Run {
         }
     }
 
-    /// Moves log start. Either kind of segment may be deleted first.
+    /// Advances the log start offset. Raft segments and cleaned segments may be deleted in either order.
     fn retain(&mut self) -> Outcome {
         let log_start = self.offset_in(self.replica.model.log_start, self.replica.model.last_stable());
         self.replica.model.log_start = log_start;
@@ -127,7 +127,7 @@ impl Run {
 
     fn consume(&mut self) -> Outcome {
         let (Some(consumer), Replica { log, model, .. }) = (&mut self.consumer, &self.replica) else { return Ok(()) };
-        // A consumer that the horizon overtakes may miss tombstones, so it begins again.
+        // A consumer that falls behind the tombstone horizon may miss tombstones, so it restarts from the beginning.
         if consumer.position.max(log.cleaned().horizon) >= model.cleaning.horizon {
             consumer.poll(log, model.last_stable(), 300)?;
             if consumer.position < model.last_stable() {
@@ -153,7 +153,7 @@ fn random_runs(flaws: Flaws) -> Outcome {
         work().map_err(|error| format!("seed {seed}: {error}"))?;
         (passes, tables) = (passes + run.passes, tables + run.tables);
     }
-    println!("{passes} passes, {tables} tables read meanwhile");
+    println!("{passes} passes, {tables} concurrent reads of the whole log");
     assert!(passes > 150 && tables > 24);
     Ok(())
 }
@@ -161,13 +161,12 @@ fn random_runs(flaws: Flaws) -> Outcome {
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     PowerCut,
-    /// The power goes after the next start: the page cache hides what that fails to make durable.
+    /// Kills the process, then cuts the power after the restart. Until then, the page cache hides any data that recovery fails to sync.
     Kill,
 }
 
 impl Fault {
-    /// Ends a round at one of its operations, starts again, and completes the cleaning. Returns the replica if the
-    /// round had ended before.
+    /// Injects this fault at disk operation `at` of a round, restarts, and completes the compaction. Returns the replica if the round finished before reaching that operation.
     fn strike(self, before: &Replica, seed: u64, at: u64, flaws: Flaws) -> Outcome<Option<Replica>> {
         let disk = before.disk.after_power_cut().seeded((seed << 32) + at);
         let mut run = Run::new(Replica::open(disk.clone(), before.model.clone())?, seed, flaws);
@@ -179,6 +178,7 @@ impl Fault {
         if !disk.is_cut() {
             return work.map(|()| Some(run.replica));
         }
+
         let mut replica = run.replica;
         if matches!(self, Self::Kill) {
             replica.restart()?;
@@ -212,7 +212,7 @@ impl Fault {
     }
 }
 
-/// Flips a bit in what a cleaning has to read, and flips it back once the cleaner has met it.
+/// Flips a bit in data that compaction must read, and flips it back after the cleaner has hit the corruption.
 fn damaged_runs(flaws: Flaws) -> Outcome {
     for seed in seeds(24) {
         let (mut replica, mut dice) = (Replica::cleaned(seed, 15)?, Dice(!seed));
@@ -220,19 +220,21 @@ fn damaged_runs(flaws: Flaws) -> Outcome {
             replica.write(&mut dice, 20)?;
             replica.decide_all(Offset(0));
         }
+
         let (end, upto) = (replica.log.cleaned().end, replica.model.cleaning.upto);
         let mut read: Vec<_> = replica.log.shared().readable_from(Offset(0)).cloned().collect();
         read.retain(|it| it.cleaned.is_some() || (it.name.first_offset >= end && it.lock().end.offset <= upto));
         let Some(segment) = read.get(dice.below(read.len().max(1))) else { continue };
-        // Raft's own entries before the first batch and behind the last one are not read.
+        // The cleaner does not read Raft-internal entries before the first batch or after the last one.
         let last = Offset(segment.lock().end.offset.0 - 1);
         let first = replica.log.find_offset(segment, segment.name.first_offset)?.pos;
         let pos = dice.pick(&Vec::from_iter(first..replica.log.find_offset(segment, last)?.pos + 61));
         let bit = dice.below(8).try_into()?;
         replica.disk.flip_bit(&segment.path(), pos, bit)?;
+
         let stopped = replica.clean(CleanOptions { flaws, ..OPTIONS });
         let is_refused = replica.begin(OPTIONS).is_err();
-        // A cleaner that goes on may have removed the file.
+        // A cleaner that ignored the corruption may have removed the file.
         drop(replica.disk.flip_bit(&segment.path(), pos, bit));
         replica.restart()?;
         replica.clean(OPTIONS)?;

@@ -1,5 +1,4 @@
-//! One pass of the cleaner. It maps the keys behind the cleaned end, as many as fit into its memory. Then it writes the
-//! log anew from its start up to there, without what those records supersede.
+//! One compaction pass. The pass first builds a map of the keys after the cleaned end offset, until the map reaches its memory limit. It then rewrites the log from the start up to that point, dropping the records that the mapped records supersede.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,71 +17,71 @@ use crate::log::error::LogError;
 use crate::log::partition_log::Log;
 use crate::protocol::batch::BatchHeader;
 
-/// Cleaned segments are larger than `segment.bytes` if there would be more than about so many: each swap lists all.
+/// The approximate maximum number of cleaned segments per log. Segments grow beyond `segment.bytes` to stay within this limit, because every swap writes the full segment list.
 const SEGMENTS: u64 = 256;
-/// Offsets whose aborted transactions are looked up at a time.
+/// The size of the offset range for which aborted transactions are looked up at once.
 const ABORTS_OFFSETS: i64 = if cfg!(test) { 7 } else { 1 << 16 };
 
-/// A cleaning that a leader has decided on.
+/// The target of a compaction, as decided by the partition leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cleaning {
-    /// Below this offset only the newest committed record of each key stays. A batch begins there.
+    /// Below this offset, only the latest committed record of each key is kept. The offset is always a batch boundary.
     pub upto: Offset,
-    /// Below this offset tombstones go, too, and markers whose transaction has no record left. At most `upto`.
+    /// The tombstone horizon. Below this offset, tombstones are also removed, as are the markers of transactions that have no records left. It is at most `upto`.
     pub horizon: Offset,
-    /// All transactions with records below `upto` have their markers below this offset.
+    /// Every transaction with records below `upto` has its marker below this offset.
     pub high_watermark: Offset,
 }
 
 impl Cleaning {
-    /// Whether a log has it behind it.
+    /// Returns whether a log in the state `cleaned` has already reached this compaction target.
     #[must_use]
     pub fn is_done(&self, cleaned: CleanedState) -> bool {
         cleaned.end >= self.upto && cleaned.horizon >= self.horizon
     }
 }
 
-/// How a replica cleans. None of it changes which records stay.
+/// Replica-local compaction settings. They do not affect which records are kept.
 #[derive(Clone, Copy, Debug)]
 pub struct CleanOptions {
-    /// Memory for the map of keys. A batch with more keys than fit gets a larger map.
+    /// The memory limit of the key map. It is exceeded only if the keys of a single batch do not fit.
     pub memory_bytes: usize,
-    /// Bytes that one step reads; at least 1.
+    /// The number of bytes to read per step. Must be at least 1.
     pub step_bytes: u64,
     /// The size up to which segments are merged.
     pub segment_bytes: u64,
-    /// Segments whose times are further apart are not merged, since retention deletes whole segments.
+    /// Segments whose timestamps are further apart than this are not merged, because retention deletes whole segments.
     pub span_ms: Option<i64>,
-    /// Random bytes for the hash of keys.
+    /// The random secret for hashing record keys.
     pub secret: [u8; 16],
-    /// The bug that is planted, if one is.
+    /// The bug planted by a test, if any.
     pub flaws: Flaws,
 }
 
-/// What one step has done.
+/// The result of one step of a compaction pass.
 #[derive(Default)]
 pub struct Step {
-    /// Bytes that were read.
+    /// The number of bytes read.
     pub read_bytes: u64,
-    /// Bytes that were written.
+    /// The number of bytes written.
     pub written_bytes: u64,
-    /// To be handed to [`Log::swap`], and done before the next step.
+    /// A swap that the caller must pass to [`Log::swap`] and wait for before the next step.
     pub swap: Option<Swap>,
-    /// Whether the pass ends with that swap. The cleaning may take another pass.
+    /// Whether the pass ends with this step's swap. Another pass may be needed to reach the compaction target.
     pub is_last: bool,
 }
 
-/// See the module's documentation.
+/// An in-progress compaction pass. See the module documentation.
 pub struct Pass {
     log: Arc<Log>,
     options: CleanOptions,
-    /// The log's cleaned segments at the beginning, with the swaps of this pass counted.
+    /// The state of the cleaned segments when the pass started. Its swap count also includes this pass's own swaps.
     before: CleanedState,
     horizon: Offset,
     log_start: Offset,
-    /// The offsets that are still to be mapped, or else to be written.
+    /// The offsets that remain to be processed in the current phase (mapping or rewriting).
     left: Range<Offset>,
-    /// While keys are mapped: how many bytes and records with keys were read, and how many other records.
+    /// Set during the mapping phase to the number of bytes, keyed records and keyless records read so far.
     mapping: Option<(u64, u64, u64)>,
     filter: Filter,
     aborts: Aborts,
@@ -90,10 +89,10 @@ pub struct Pass {
 }
 
 impl Pass {
-    /// Begins the next pass of a cleaning that is committed, flushed here, and not [done](Cleaning::is_done).
+    /// Starts the next pass towards a compaction target. The target must be committed, flushed on this replica, and not yet [reached](Cleaning::is_done).
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if damage is known in what it would read.
+    /// Returns [`LogError::Damaged`] if the range that the pass would read has known corruption.
     pub fn begin(log: &Arc<Log>, cleaning: Cleaning, mut options: CleanOptions) -> Result<Self, CleanError> {
         let before = log.cleaned();
         let left = before.end..cleaning.upto.max(before.end);
@@ -102,9 +101,10 @@ impl Pass {
             return Err(LogError::Damaged(Box::new(damage)).into());
         }
         if left.end > before.end.max(log.state().log_end_offset) {
-            // A snapshot is being installed: the machine has it before the log.
+            // A snapshot is being installed, and it reaches the state machine before it reaches the log.
             return Err(CleanError::Superseded);
         }
+
         options.segment_bytes = options.segment_bytes.max(log.size_bytes() / SEGMENTS);
         let keys =
             usize::try_from(left.end.0 - left.start.0).unwrap_or(usize::MAX).min(options.memory_bytes / KEY_BYTES);
@@ -126,16 +126,16 @@ impl Pass {
         })
     }
 
-    /// Has the pass leave out the batches below a log start that is committed.
+    /// Makes the pass drop batches below `log_start`, which must be a committed log start offset.
     #[must_use]
     pub fn starting_at(self, log_start: Offset) -> Self {
         Self { log_start, ..self }
     }
 
-    /// Takes the next step. Blocks.
+    /// Runs the next step of the pass. This call blocks.
     ///
     /// # Errors
-    /// Why the pass has ended.
+    /// Fails if the log is closed or corrupt, its segments were replaced concurrently, or the disk is full or has failed. Any error aborts the pass.
     pub fn step(&mut self) -> Result<Step, CleanError> {
         let swaps = self.before.swaps;
         let step = if self.mapping.is_some() { self.map() } else { self.rewrite() };
@@ -173,6 +173,7 @@ impl Pass {
             bytes += batch.len() as u64;
             Ok(true)
         })?;
+
         (self.left.start, self.mapping) = (scanned.next, Some((bytes, keyed, others)));
         if is_full || self.left.is_empty() {
             let staying = self.filter.newest.keys() as u64 + others;
@@ -182,7 +183,7 @@ impl Pass {
         Ok(Step { read_bytes: scanned.bytes, ..Step::default() })
     }
 
-    /// Checks that the disk has room for the mapped records that stay, and for one old segment beside its new one.
+    /// Checks that the disk has space for the surviving mapped records, and for one segment's old and new versions to coexist.
     fn check_room(&self, staying: u64) -> Result<(), CleanError> {
         self.log.check_room_to_clean(staying + self.log.cleaned_bytes().min(self.options.segment_bytes * 3 / 2))
     }
@@ -191,10 +192,11 @@ impl Pass {
         let Self { log, options, filter, aborts, left, log_start, .. } = self;
         let out = match &mut self.out {
             Some(out) => out,
-            // Retention has deleted all of it.
+            // Retention has deleted the whole range.
             None if left.is_empty() => return self.end_segment(),
             none => none.insert(SegmentWriter::create(log, left.start)?),
         };
+
         let size = out.size_bytes();
         let scanned = log.scan(left.clone(), options.step_bytes, |header, batch| {
             if header.next_offset() > log_start.0 && aborts.counts(log, header)? {
@@ -203,13 +205,14 @@ impl Pass {
             Ok(true)
         })?;
         let written_bytes = out.size_bytes() - size;
+
         self.left.start = scanned.next;
         let ends = self.left.is_empty() || (scanned.ends_segment && !self.merges_next()?);
         let step = if ends { self.end_segment()? } else { Step::default() };
         Ok(Step { read_bytes: scanned.bytes, written_bytes, ..step })
     }
 
-    /// Whether what stays of the next segment goes into the same file.
+    /// Returns whether the surviving records of the next segment should be merged into the current output file.
     fn merges_next(&self) -> Result<bool, CleanError> {
         let next = self.log.shared().readable_from(self.left.start).next().cloned();
         let (Some(out), Some(next)) = (&self.out, next) else { return Ok(true) };
@@ -233,20 +236,20 @@ impl Pass {
     }
 }
 
-/// Tells aborted batches from others.
+/// Identifies batches that belong to aborted transactions.
 #[derive(Default)]
 struct Aborts {
-    /// The offsets at which there may be some.
+    /// The offset range that may contain aborted batches.
     dirty: Range<Offset>,
     high_watermark: Offset,
-    /// The offsets that `first_offsets` is about.
+    /// The offset range for which `first_offsets` is loaded.
     known: Range<Offset>,
-    /// Of aborted transactions, by producer and marker.
+    /// The first offset of each aborted transaction, keyed by producer ID and abort marker offset.
     first_offsets: BTreeMap<(ProducerId, Offset), Offset>,
 }
 
 impl Aborts {
-    /// Whether an entry is a marker, or has committed records.
+    /// Returns whether an entry is a transaction marker or a batch of committed records.
     fn counts(&mut self, log: &Log, header: &BatchHeader) -> Result<bool, CleanError> {
         let (producer, offset) = (ProducerId(header.producer_id), Offset(header.base_offset));
         if kind_of(header).is_some() {
@@ -255,6 +258,7 @@ impl Aborts {
         if !header.is_transactional() || header.is_control() || !self.dirty.contains(&offset) {
             return Ok(true);
         }
+
         if !self.known.contains(&offset) {
             let range = offset..offset.plus(ABORTS_OFFSETS.min(self.dirty.end.0 - offset.0));
             let aborted = log.aborted(&range, self.high_watermark)?.into_iter();

@@ -1,4 +1,4 @@
-//! The cleaner at its limits: odd batches, little memory, a full disk, a log that ends.
+//! Tests compaction edge cases: unusual batches, low memory, a full disk, and a log that is closed during a pass.
 
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use crate::log::{LogError, Reading};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, assemble};
 use crate::protocol::compression::Compression;
 
-/// A log with a sealed segment for each batch, all of which is to be cleaned.
+/// Creates a log with one sealed segment per batch, and a compaction target that covers all of them.
 fn segments(batches: impl IntoIterator<Item = Bytes>) -> Outcome<Replica> {
     let mut replica = Replica::new(0)?;
     for batch in batches {
@@ -27,7 +27,7 @@ fn segments(batches: impl IntoIterator<Item = Bytes>) -> Outcome<Replica> {
     Ok(replica)
 }
 
-/// Twelve segments with a key each, a second apart.
+/// Creates a log of twelve segments, each with a distinct key, with timestamps one second apart.
 fn distinct() -> Outcome<Replica> {
     segments((0..12_u8).map(|key| keyed([[key]], NOW + 1000 * i64::from(key))))
 }
@@ -114,7 +114,7 @@ fn a_full_disk_is_told_before_anything_is_written() -> Outcome {
     let mut replica = distinct()?;
     replica.disk.set_capacity(Some(1));
     let ops = replica.disk.ops();
-    let Err(CleanError::Room(needed)) = replica.clean(OPTIONS) else { panic!("there is no room") };
+    let Err(CleanError::Room(needed)) = replica.clean(OPTIONS) else { panic!("expected a full disk") };
     assert_eq!(replica.disk.ops(), ops);
     replica.disk.set_capacity(None);
     replica.clean(OPTIONS)?;
@@ -171,7 +171,7 @@ fn of_two_swaps_at_once_the_second_is_superseded() -> Outcome {
     let (first, second) = (next_swap(&mut replica.begin(OPTIONS)?)?, next_swap(&mut replica.begin(OPTIONS)?)?);
     let mut late = replica.begin(OPTIONS)?;
     replica.log.swap(first, Box::new(Result::unwrap));
-    assert_eq!(replica.log.cleaned().end, Offset(0), "readers see no swap before it is durable");
+    assert_eq!(replica.log.cleaned().end, Offset(0), "a swap must not be visible before it is durable");
     assert!(matches!(replica.swap(second), Err(CleanError::Superseded)));
     assert!(matches!(late.step(), Err(CleanError::Superseded)));
     assert_eq!(replica.log.cleaned().swaps, 1);
@@ -182,7 +182,7 @@ fn of_two_swaps_at_once_the_second_is_superseded() -> Outcome {
 fn a_fetch_in_flight_goes_on_with_the_old_file() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
     let (all, old) = (Offset(0)..replica.model.end(), replica.cleaned_paths());
-    let Reading::NeedsDevice(cold) = replica.log.read(all.start, 1, all.end)? else { panic!("it was never read") };
+    let Reading::NeedsDevice(cold) = replica.log.read(all.start, 1, all.end)? else { panic!("expected a cold read") };
     let fetched = fetch(&replica.log, &all, 1 << 20)?;
     let rows = rows_of(&fetched, all.start)?;
     replica.decide_all(replica.model.last_stable());

@@ -1,4 +1,4 @@
-//! Copies of cleaned segments, and their damage: found by the scrub, mended by a copy, or given up offline.
+//! Tests copying cleaned segments, and how corruption in them is detected by the scrub, repaired by a copy, or discarded by an offline repair.
 
 use std::sync::Arc;
 
@@ -31,11 +31,11 @@ enum Harm {
     RemoveAll,
 }
 
-/// Calls `each` with copies of a replica whose second cleaned segment is harmed, each in another way.
+/// Calls `each` with several copies of the replica's disk. In each copy, the second cleaned segment is corrupted in a different way.
 fn harmed(whole: &Replica, each: impl Fn(MemDisk) -> Outcome) -> Outcome {
     let path = &whole.cleaned_paths()[1];
     let len = whole.log.readable_segments()[1].size_bytes;
-    // No CRC covers the first 17 bytes of an entry.
+    // The CRC does not cover the first 17 bytes of an entry.
     let flips = (0..17).chain((17..len).step_by(13)).map(Harm::Flip);
     for harm in flips.chain([0, 30, len / 2, len - 1].map(Harm::Shorten)).chain([Harm::Remove, Harm::RemoveAll]) {
         let disk = whole.disk.after_power_cut();
@@ -110,7 +110,7 @@ fn a_power_cut_leaves_all_of_a_copy_or_nothing() -> Outcome {
 fn a_copy_without_its_snapshot_counts_as_forgotten_entries() -> Outcome {
     let (lender, mut borrower) = (Replica::cleaned(1, 30)?, Replica::written(1, 3)?);
     complete(CleanedCopy::whole(&borrower.log, lender.log.cleaned().end), &lender, &mut borrower)?;
-    assert_eq!(borrower.restart().unwrap_err().to_string(), "the log has forgotten entries");
+    assert_eq!(borrower.restart().unwrap_err().to_string(), "the log has lost acknowledged entries");
     Ok(())
 }
 
@@ -133,7 +133,7 @@ fn what_is_lent_wrongly_is_refused() -> Outcome {
     for (pos, mask) in (0..good.entries.len()).flat_map(|pos| [(pos, 1), (pos, 0x80)]) {
         let mut entries = good.entries.to_vec();
         entries[pos] ^= mask;
-        // A wrong offset or epoch may go unnoticed, since no CRC covers them.
+        // A wrong base offset or leader epoch may go undetected, because the CRC does not cover them.
         assert!(is_refused(with(entries)) || is_in_stamp(&good.entries, pos), "byte {pos}");
         assert!(matches!(take(with(good.entries[pos..].to_vec())), Ok(()) | Err(CleanError::Unfit(_))));
         borrower.check_files()?;
@@ -141,7 +141,7 @@ fn what_is_lent_wrongly_is_refused() -> Outcome {
     Ok(())
 }
 
-/// Whether a byte is among the first 16 of its entry.
+/// Returns whether the byte at `pos` is within the first 16 bytes of its entry (base offset, length and leader epoch).
 fn is_in_stamp(entries: &[u8], pos: usize) -> bool {
     let size = BatchHeader::parse(entries).unwrap().size_bytes();
     if pos < size { pos < 16 } else { is_in_stamp(&entries[size..], pos - size) }
@@ -156,12 +156,12 @@ fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
     harmed(&whole, |disk| {
         let mut replica = Replica::open(disk, whole.model.clone())?;
         replica.scrub()?;
-        let damage = replica.log.cleaned_damage().pop().ok_or("the scrub finds nothing")?;
+        let damage = replica.log.cleaned_damage().pop().ok_or("the scrub found no corruption")?;
         assert!(replica.rows().is_err() && replica.log.damage().is_empty());
         assert!(matches!(replica.begin(OPTIONS), Err(CleanError::Log(LogError::Damaged(_)))));
         assert!(replica.log.lend_cleaned(damage.segment.first_offset..replica.log.cleaned().end, 1 << 20).is_err());
         while let Some(damage) = replica.log.cleaned_damage().pop() {
-            let copy = CleanedCopy::of_damaged(&replica.log, damage.segment.first_offset).ok_or("no copy begins")?;
+            let copy = CleanedCopy::of_damaged(&replica.log, damage.segment.first_offset).ok_or("no copy was started")?;
             complete(copy, &lender, &mut replica)?;
         }
         replica.check_files()?;
@@ -174,7 +174,7 @@ fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
 #[test]
 fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
-    let lost = replica.log.journal.group(PARTITION).cleaned.ok_or("no swap is noted")?;
+    let lost = replica.log.journal.group(PARTITION).cleaned.ok_or("the journal has no swap")?;
     replica.write(&mut Dice(2), 30)?;
     replica.decide_all(Offset(0));
     replica.clean(OPTIONS)?;
@@ -194,7 +194,7 @@ fn segments_of_a_first_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     let replica = Replica::cleaned(1, 30)?;
     let disk = replica.disk.after_power_cut();
     let journal = Journal::open(Arc::new(Replica::written(1, 30)?.disk.after_power_cut()))?;
-    // Whether such a log opens is not the question.
+    // This test does not care whether the log opens successfully.
     drop(Log::open(Arc::new(disk.clone()), journal, PARTITION, LogConfig::default(), OpenAfter { clean: false }));
     for path in replica.cleaned_paths() {
         assert!(disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?.len()? > 0, "{path}");
@@ -219,10 +219,10 @@ fn an_offline_repair_gives_up_only_what_is_damaged() -> Outcome {
     assert_eq!(look(&whole.disk)?.holes, []);
     harmed(&whole, |disk| {
         let found = look(&disk)?;
-        let damage = &found.holes.first().ok_or("no hole is found")?.damage;
+        let damage = &found.holes.first().ok_or("no corrupt range was found")?.damage;
         let is_all_there =
             disk.open(&damage.path, Open::ReadOnly).is_ok_and(|it| it.len().unwrap() >= damage.position.end);
-        assert!(!is_all_there || damage.indexes.start.next() == damage.indexes.end, "one bit costs {damage}");
+        assert!(!is_all_there || damage.indexes.start.next() == damage.indexes.end, "one flipped bit lost several entries: {damage}");
         found.apply(&disk)?;
         let mut replica = Replica::open(disk.after_power_cut(), whole.model.clone())?;
         replica.scrub()?;

@@ -1,4 +1,4 @@
-//! Reads checked entries by offset, a step at a time, from cleaned segments and Raft's alike.
+//! Reads and verifies log entries by offset, in bounded steps, from both cleaned segments and Raft log segments.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use crate::log::partition_log::Log;
 use crate::log::segment::entry_reader::EntryReader;
 use crate::protocol::batch::BatchHeader;
 
-/// How far a step has come.
+/// The progress made by one scan step.
 pub(super) struct Scanned {
     pub(super) next: Offset,
     pub(super) bytes: u64,
@@ -18,8 +18,7 @@ pub(super) struct Scanned {
 }
 
 impl Log {
-    /// Calls `each` for the entries of one segment that have offsets in `range`, until about `max_bytes` are read or it
-    /// refuses one. Offsets that no segment holds are passed over: they are below log start. Damage is an error. Blocks.
+    /// Calls `each` for the entries of one segment whose offsets are in `range`, until about `max_bytes` have been read or `each` returns `false`. Offsets that no segment contains are skipped, because they are below the log start offset. Corruption is returned as an error. This call blocks.
     pub(super) fn scan(
         &self,
         range: Range<Offset>,
@@ -30,6 +29,7 @@ impl Log {
         let Some(segment) = segment.filter(|segment| segment.name.first_offset < range.end) else {
             return Ok(Scanned { next: range.end, bytes: 0, ends_segment: true });
         };
+
         let (start, end) = (self.find_offset(&segment, range.start)?, segment.lock().end);
         let (mut at, mut reader) = (start, EntryReader::in_steps(segment.file.as_ref(), end.pos).watched(&*segment));
         while at.offset < range.end.min(end.offset) && at.pos - start.pos < max_bytes {
@@ -53,6 +53,7 @@ impl Log {
             }
             at = next;
         }
+
         let next = at.offset.clamp(range.start, range.end);
         Ok(Scanned { next, bytes: at.pos - start.pos, ends_segment: at.offset >= end.offset })
     }

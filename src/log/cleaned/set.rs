@@ -12,36 +12,36 @@ use crate::log::name::{INDEX, LOG, SegmentName, UNLISTED};
 use crate::log::segment::{DamagedRange, Segment, path};
 use crate::log::set_aside;
 
-/// A log's cleaned segments at one moment.
+/// A point-in-time summary of a log's cleaned segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanedState {
-    /// The cleaned end: they hold all offsets below it.
+    /// The cleaned end offset. The cleaned segments cover all offsets below it.
     pub end: Offset,
-    /// No tombstone is left below this offset.
+    /// The tombstone horizon: all tombstones below this offset have been removed.
     pub horizon: Offset,
-    /// Raft's log may be purged up to this offset, which is at most `end`.
+    /// The offset up to which the Raft log may be purged. It is at most `end`.
     pub cut_limit: Offset,
-    /// How often they were swapped since the log was opened.
+    /// The number of segment swaps since the log was opened.
     pub swaps: u64,
-    /// How often some of their entries were lent since then.
+    /// The number of chunks served to other replicas since the log was opened.
     pub lendings: u64,
 }
 
 #[derive(Default)]
 pub(in crate::log) struct CleanedSet {
     pub(in crate::log) state: CleanedState,
-    /// Oldest first.
+    /// The open cleaned segments, oldest first.
     pub(in crate::log) segments: Vec<Arc<Segment>>,
-    /// The highest generation that a file was given.
+    /// The highest generation number assigned to a file.
     pub(super) generation: u32,
-    /// While the journal writes a swap: what is to be called after it.
+    /// Set while the journal is writing a swap. Holds the callbacks to run when the write completes.
     pub(super) swapping: Option<Vec<Box<dyn FnOnce() + Send + Sync>>>,
 }
 
 impl CleanedSet {
-    /// Opens the listed segments in `dir`, and removes others: a crash has left them before or after a swap. But no
-    /// crash takes a listed one away, or the beginning of Raft's log. If either is missing, the journal may have lost a
-    /// swap, and the others may be the only copy of their records: they are set aside.
+    /// Opens the segments in `dir` that the manifest lists. Unlisted segments are left over from a crash before or after a swap, and are removed.
+    ///
+    /// A crash never removes a listed segment or the start of the Raft log. If either is missing, the journal may have lost a swap, and the unlisted segments may hold the only copy of their records. In that case they are renamed instead of removed.
     pub(in crate::log) fn open(
         disk: &dyn Disk,
         dir: &str,
@@ -55,6 +55,7 @@ impl CleanedSet {
         let present: BTreeSet<SegmentName> =
             entries.iter().filter_map(|entry| SegmentName::parse(entry.name.strip_suffix(LOG)?)).collect();
         let is_whole = has_raft_start && listed.is_subset(&present);
+
         for entry in entries {
             let name = [LOG, INDEX].iter().find_map(|suffix| entry.name.strip_suffix(suffix));
             if let Some(name) = name.and_then(SegmentName::parse).filter(|name| !listed.contains(name)) {
@@ -65,18 +66,19 @@ impl CleanedSet {
                 } else {
                     tracing::error!(path, "the journal does not list this cleaned segment; it is kept as *{UNLISTED}");
                     set_aside::rename(disk, &path, &format!("{path}{UNLISTED}"))?;
-                    // Before an empty file takes the place of the missing one, which hides that it was missing.
+                    // Sync the rename now. The missing segment is about to be replaced by an empty file, which hides that it was missing.
                     disk.sync_dir(dir)?;
                 }
             }
         }
+
         let segments = manifest.files.iter().map(|file| open(disk, dir, file)).collect::<io::Result<_>>()?;
         let state = CleanedState { end: manifest.end, horizon: manifest.horizon, ..CleanedState::default() };
         Ok(Self { state, segments, generation, swapping: None })
     }
 }
 
-/// Opens a segment. One that is missing or too short is damaged as a whole.
+/// Opens a listed segment. If the file is missing or too short, the whole segment is marked corrupt.
 fn open(disk: &dyn Disk, dir: &str, listed: &CleanedFile) -> io::Result<Arc<Segment>> {
     let path = path(dir, listed.name, LOG);
     let file = match disk.open(&path, Open::Existing) {

@@ -1,4 +1,4 @@
-//! Replaces cleaned segments by new ones: in the journal, then for readers, then on the disk.
+//! Replaces old cleaned segments with new ones. A swap is first written to the journal, then made visible to readers, and finally the old files are deleted.
 
 use std::io;
 use std::ops::Range;
@@ -13,9 +13,9 @@ use crate::log::error::LogError;
 use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 
-/// Durable segments that are to replace those of some offsets. If it is dropped, their files are removed.
+/// New, durable segments that will replace the cleaned segments in an offset range. Dropping the swap removes the new files.
 pub struct Swap {
-    /// How many swaps the log must have had; `None` if all its cleaned segments are replaced.
+    /// The swap count that the log must have for this swap to be valid, or `None` if the swap replaces all cleaned segments.
     pub(super) after: Option<u64>,
     pub(super) offsets: Range<Offset>,
     pub(super) segments: Vec<NewSegment>,
@@ -23,7 +23,7 @@ pub struct Swap {
 }
 
 impl Swap {
-    /// Returns the segments that a log has after the swap, and those that go.
+    /// Returns the segments that the log will have after the swap, and the segments that the swap removes.
     fn applied_to(&self, set: &CleanedSet) -> (Vec<Arc<Segment>>, Vec<Arc<Segment>>) {
         let stays = |segment: &Arc<Segment>| !self.offsets.contains(&segment.name.first_offset);
         let (mut segments, gone): (Vec<_>, Vec<_>) = set.segments.iter().cloned().partition(stays);
@@ -34,7 +34,7 @@ impl Swap {
 }
 
 impl Log {
-    /// Swaps cleaned segments in, and calls `done` when that is durable and readers see them. Does not block.
+    /// Installs new cleaned segments without blocking. Calls `done` once the swap is durable and visible to readers.
     pub fn swap(self: &Arc<Self>, swap: Swap, done: Box<dyn FnOnce(Result<(), CleanError>) + Send + Sync>) {
         let log = Arc::clone(self);
         let mut shared = self.shared_mut();
@@ -42,6 +42,7 @@ impl Log {
         if let Some(waiting) = &mut set.swapping {
             return waiting.push(Box::new(move || log.swap(swap, done)));
         }
+
         let fits = swap.after.map_or(set.state.end <= swap.offsets.end, |after| after == set.state.swaps);
         if !fits || self.is_closed() {
             drop(shared);
@@ -53,7 +54,7 @@ impl Log {
         drop(shared);
 
         let files = segments.iter().filter_map(|segment| segment.cleaned.as_deref().cloned()).collect();
-        // Once the journal may list the new files, only a start may remove them.
+        // From here on the journal may list the new files, so they must not be removed on drop. Startup removes them if they are unlisted.
         let new: Vec<_> = swap.segments.into_iter().map(NewSegment::keep).collect();
         let written = move |outcome: io::Result<()>| {
             let waiting = {
@@ -78,11 +79,11 @@ impl Log {
     fn remove_cleaned(&self, segments: Vec<Arc<Segment>>) {
         self.unload(&segments);
         let disk = self.disk();
-        // What cannot be removed now, the next start removes.
+        // Ignore errors: the next startup removes any leftover files.
         self.background.later(&self.disk, move || segments.iter().for_each(|it| drop(it.remove(disk.as_ref()))));
     }
 
-    /// Calls `done` when the journal writes no swap of this log. A closed log's files are opened again only then.
+    /// Calls `done` once no swap of this log is being written to the journal. The files of a closed log must not be reopened before then.
     pub fn after_swap(&self, done: Box<dyn FnOnce() + Send + Sync>) {
         if let Some(waiting) = &mut self.shared_mut().cleaned.swapping {
             return waiting.push(done);
@@ -90,7 +91,7 @@ impl Log {
         done();
     }
 
-    /// Returns the swap that deletes the cleaned segments below log start, if there are any.
+    /// Returns a swap that deletes the cleaned segments below `log_start`, or `None` if there are none.
     #[must_use]
     pub fn cleaned_before(&self, log_start: Offset) -> Option<Swap> {
         let set = &self.shared().cleaned;
@@ -99,7 +100,7 @@ impl Log {
         Some(Swap { after: Some(set.state.swaps), offsets, segments: Vec::new(), horizon: set.state.horizon })
     }
 
-    /// Lets Raft's log be purged up to an offset, as far as it is cleaned. Returns whether that is further than before.
+    /// Allows the Raft log to be purged up to `upto`, capped at the cleaned end offset. Returns whether the purge limit advanced.
     pub fn allow_cut(&self, upto: Offset) -> bool {
         let state = &mut self.shared_mut().cleaned.state;
         let before = state.cut_limit;

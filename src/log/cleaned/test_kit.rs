@@ -1,4 +1,4 @@
-//! A log on a disk in memory that is written to and cleaned as a replica's is, with its model.
+//! A test fixture: a log on an in-memory disk that is written and compacted like a replica's log, paired with a reference model.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
-/// One pass in many steps, which writes several segments.
+/// Options that compact in a single pass with many steps and several output segments.
 pub(super) const OPTIONS: CleanOptions = CleanOptions {
     memory_bytes: 1 << 20,
     step_bytes: 200,
@@ -36,7 +36,7 @@ pub(super) const OPTIONS: CleanOptions = CleanOptions {
     flaws: Flaws::NONE,
 };
 
-/// Draws from a seed, by `SplitMix64`.
+/// A seeded `SplitMix64` random number generator.
 pub(super) struct Dice(pub(super) u64);
 
 impl Dice {
@@ -44,7 +44,7 @@ impl Dice {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let word = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((word ^ (word >> 31)) % end as u64).expect("below a size")
+        usize::try_from((word ^ (word >> 31)) % end as u64).expect("the remainder fits in usize")
     }
 
     pub(super) fn one_in(&mut self, count: usize) -> bool {
@@ -55,20 +55,21 @@ impl Dice {
         of[self.below(of.len())]
     }
 
-    /// A batch of any kind, or a marker, for this offset.
+    /// Generates a random record batch or transaction marker to append at offset `at`.
     fn batch(&mut self, at: Offset) -> Bytes {
         let (id, now) = (self.pick(&[1, 2]), NOW + 10 * at.0);
         if self.one_in(4) {
             let (producer, commits) = (ProducerIdentity::new(id, 0), !self.one_in(3));
             return Marker { producer, commits, number: None, coordinator_epoch: 0 }.encode(Timestamp(now));
         }
+
         let (compression, log_append_time, transactional) = (self.pick(&CODECS), self.one_in(5), self.one_in(2));
         let attributes = Attributes { compression, log_append_time, transactional, control: false };
         let id = if transactional { id } else { 3 };
         let producer = Producer { id, epoch: 0, base_sequence: at.0.try_into().expect("small") };
         let mut batch = BatchBuilder::with_attributes(attributes).producer(producer);
         for _ in 0..=self.below(4) {
-            // A few keys are written often. The empty key is one, and an empty value is no tombstone.
+            // Skew the distribution towards a few hot keys. The empty key is a valid key, and an empty value is not a tombstone.
             let keys = self.pick(&[4, 24]);
             let (key, value) = ("k".repeat(self.below(keys)), at.to_string().repeat(self.below(8)));
             batch.push(&NewRecord {
@@ -82,7 +83,7 @@ impl Dice {
     }
 }
 
-/// A batch with a value for each key.
+/// Builds a batch with one record for each key.
 pub(super) fn keyed<K: AsRef<[u8]>>(keys: impl IntoIterator<Item = K>, timestamp: i64) -> Bytes {
     let mut batch = BatchBuilder::new(Compression::None);
     for key in keys {
@@ -104,7 +105,7 @@ impl Replica {
         Self::open(disk, Model::default())
     }
 
-    /// A log of random batches, the same for the same seed, that is to be cleaned as far as it is stable.
+    /// Creates a log of random batches, determined by `seed`, with a compaction target at the last stable offset.
     pub(super) fn written(seed: u64, batches: usize) -> Outcome<Self> {
         let mut this = Self::new(seed)?;
         this.write(&mut Dice(seed), batches)?;
@@ -112,7 +113,7 @@ impl Replica {
         Ok(this)
     }
 
-    /// Such a log, cleaned and purged.
+    /// Creates a log of random batches, compacts it, and purges its Raft segments.
     pub(super) fn cleaned(seed: u64, batches: usize) -> Outcome<Self> {
         let mut this = Self::written(seed, batches)?;
         this.clean(OPTIONS)?;
@@ -120,16 +121,16 @@ impl Replica {
         Ok(this)
     }
 
-    /// Starts after a crash. The model forgets what was not flushed and is lost.
+    /// Opens the log as after a crash, and removes from the model any unflushed records that were lost.
     pub(super) fn open(disk: MemDisk, mut model: Model) -> Outcome<Self> {
         let journal = Journal::open(Arc::new(disk.clone()))?;
         let config = LogConfig { segment_bytes: 700, ..LogConfig::default() };
         let (log, found) = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, OpenAfter { clean: false })?;
-        ensure!(!found.forgotten, "the log has forgotten entries");
+        ensure!(!found.forgotten, "the log has lost acknowledged entries");
         ensure!(found.damage.is_empty(), "{:?}", found.damage);
         let state = log.state();
-        ensure!(state.log_end_offset >= model.flushed, "flushed records are lost");
-        ensure!(log.cleaned().end >= model.swapped, "time-travel: a swap is undone");
+        ensure!(state.log_end_offset >= model.flushed, "flushed records were lost");
+        ensure!(log.cleaned().end >= model.swapped, "time-travel: a completed swap was undone");
         model.rows.retain(|row| row.offset() < state.log_end_offset);
         model.batches.retain(|first| *first < state.log_end_offset);
         model.terms.retain(|(term, _)| Some(*term) <= state.last.map(|last| last.term));
@@ -146,7 +147,7 @@ impl Replica {
         self.append_entry(Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() })
     }
 
-    /// Appends an entry that the model is not told of.
+    /// Appends an entry to the log without updating the model.
     pub(super) fn append_entry(&self, body: Body) -> Outcome {
         let index = self.log.state().last.map_or(0, |last| last.index.0 + 1);
         self.log.append(&[entry(self.model.terms.len() as u64, index, body)])?;
@@ -173,7 +174,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Appends random batches, now and then in a new term, and flushes them.
+    /// Appends random batches, occasionally starting a new term, and flushes them.
     pub(super) fn write(&mut self, dice: &mut Dice, batches: usize) -> Outcome {
         for _ in 0..batches {
             while dice.one_in(8) {
@@ -184,7 +185,7 @@ impl Replica {
         self.flush()
     }
 
-    /// Decides on a cleaning of all that is stable.
+    /// Sets a compaction target that covers everything below the last stable offset.
     pub(super) fn decide_all(&mut self, horizon: Offset) {
         self.model.cleaning = Cleaning { upto: self.model.last_stable(), horizon, high_watermark: self.model.end() };
     }
@@ -203,19 +204,19 @@ impl Replica {
         self.log.swap(swap, Box::new(move |done| *slot.lock() = Some(done)));
         self.disk.run_all();
         let done = result.lock().take();
-        done.unwrap_or_else(|| Err(std::io::Error::other("the swap has no answer").into()))?;
+        done.unwrap_or_else(|| Err(std::io::Error::other("the swap never completed").into()))?;
         self.model.swapped = self.log.cleaned().end;
         Ok(())
     }
 
-    /// Takes a step with its swap, and returns whether the pass goes on.
+    /// Runs one step of the pass and applies its swap. Returns whether the pass has more steps.
     pub(super) fn step(&mut self, pass: &mut Pass) -> Result<bool, CleanError> {
         let step = pass.step()?;
         step.swap.map(|swap| self.swap(swap)).transpose()?;
         Ok(!step.is_last)
     }
 
-    /// Carries the cleaning out, and returns how many passes that took.
+    /// Runs compaction passes until the target is reached, and returns the number of passes.
     pub(super) fn clean(&mut self, options: CleanOptions) -> Result<usize, CleanError> {
         for passes in 0..1000 {
             if self.is_done() {
@@ -224,10 +225,10 @@ impl Replica {
             let mut pass = self.begin(options)?;
             while self.step(&mut pass)? {}
         }
-        panic!("the cleaning goes on for ever");
+        panic!("compaction did not terminate");
     }
 
-    /// Purges Raft's segments below the cleaned end or log start, behind a checkpoint.
+    /// Writes a checkpoint, then purges the Raft segments below the cleaned end offset or the log start offset, whichever is higher.
     pub(super) fn purge(&self) -> Outcome {
         let limit = self.log.cleaned().end.max(self.model.log_start);
         let Some(last) = self.log.segments().into_iter().rfind(|it| it.sealed && it.next_offset <= limit) else {
@@ -252,7 +253,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Scrubs the whole log, and returns how many entries were written again.
+    /// Scrubs the whole log and returns the number of entries that were rewritten.
     pub(super) fn scrub(&self) -> Outcome<u64> {
         let (mut from, mut rewritten) = (None, 0);
         loop {
@@ -264,12 +265,12 @@ impl Replica {
         }
     }
 
-    /// The paths of the cleaned segments, oldest first.
+    /// Returns the paths of the cleaned segments, oldest first.
     pub(super) fn cleaned_paths(&self) -> Vec<String> {
         self.log.shared().cleaned.segments.iter().map(|segment| segment.path()).collect()
     }
 
-    /// The paths of all files in their directory.
+    /// Returns the paths of all files in the log's `cleaned` directory.
     pub(super) fn cleaned_files(&self) -> Vec<String> {
         let dir = cleaned_directory(PARTITION);
         self.disk.list(&dir).unwrap_or_default().iter().map(|entry| format!("{dir}/{}", entry.name)).collect()

@@ -1,4 +1,4 @@
-//! All that a log was given, and what a cleaning must leave of it. It shares no code with the cleaner.
+//! A reference model that tracks every record written to a log and computes which ones must survive compaction. It shares no code with the cleaner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::protocol::record::{Record, read_records};
 
 pub(super) type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-/// As `assert!`, but returns an error: planted bugs are to cause one.
+/// Like `assert!`, but returns an error instead of panicking, so that tests can check that planted bugs are detected.
 macro_rules! ensure {
     ($holds:expr, $($why:tt)+) => {
         if !$holds {
@@ -22,14 +22,14 @@ macro_rules! ensure {
 }
 pub(super) use ensure;
 
-/// A record or a marker, with what a client learns of it from its batch.
+/// A record or transaction marker, together with the batch metadata that a client sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) record: Record,
     pub(super) epoch: Term,
-    /// The producer, if it belongs to a transaction.
+    /// The producer ID, if the record belongs to a transaction.
     pub(super) transaction: Option<i64>,
-    /// Whether it commits, if it is a marker.
+    /// For a transaction marker, whether it is a commit. `None` for a data record.
     pub(super) commits: Option<bool>,
     attributes: i16,
     sequence: i64,
@@ -54,7 +54,7 @@ impl Row {
     }
 }
 
-/// The offset of each key's value, as a consumer of these records has it.
+/// Returns the offset of each key's current value, as seen by a consumer that reads `rows` in order.
 pub(super) fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> BTreeMap<&'a Bytes, Offset> {
     let mut table = BTreeMap::new();
     for row in rows {
@@ -69,18 +69,18 @@ pub(super) fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> BTreeMap<&'a
 
 #[derive(Clone, Default)]
 pub(super) struct Model {
-    /// One for each offset.
+    /// The records and markers written, one per offset.
     pub(super) rows: Vec<Row>,
-    /// Where each batch begins.
+    /// The base offset of each batch.
     pub(super) batches: Vec<Offset>,
-    /// Where each term begins.
+    /// The start offset of each term.
     pub(super) terms: Vec<(Term, Offset)>,
     pub(super) flushed: Offset,
     pub(super) log_start: Offset,
     pub(super) cleaning: Cleaning,
-    /// The cleaned end after the last swap that was reported as done.
+    /// The cleaned end offset after the last swap that was reported as complete.
     pub(super) swapped: Offset,
-    /// Offsets that a reader has found removed.
+    /// The offsets that a reader has already observed as removed.
     gone: BTreeSet<Offset>,
 }
 
@@ -108,12 +108,12 @@ impl Model {
         self.rows.iter().find(is_open).map_or(self.end(), Row::offset)
     }
 
-    /// The committed records from log start up to an offset.
+    /// Returns the committed records from the log start offset up to `end`.
     fn committed(&self, end: Offset) -> impl Iterator<Item = &Row> {
         self.rows_from(self.log_start).iter().filter(move |row| row.offset() < end && self.is_committed(row))
     }
 
-    /// The offsets that the cleaning leaves.
+    /// Returns the offsets that must survive compaction.
     fn staying(&self) -> BTreeSet<Offset> {
         let Cleaning { upto, horizon, .. } = self.cleaning;
         let newest: BTreeMap<_, _> = self.committed(upto).map(|row| (&row.record.key, row.offset())).collect();
@@ -130,34 +130,35 @@ impl Model {
         staying
     }
 
-    /// Checks all that a log serves from its start on. Until the cleaning is done, more may be left than stays.
+    /// Checks the records `seen` by a full read of the log against the model. Until compaction is done, the log may still hold records that compaction will remove.
     pub(super) fn check(&mut self, seen: &[Row], cleaned_end: Offset, is_done: bool) -> Outcome {
-        ensure!(seen.is_sorted_by(|a, b| a.offset() < b.offset()), "time-travel: offsets do not rise");
+        ensure!(seen.is_sorted_by(|a, b| a.offset() < b.offset()), "time-travel: offsets are not increasing");
         let (offsets, staying) = (seen.iter().map(Row::offset).collect::<BTreeSet<_>>(), self.staying());
         let lost: Vec<_> = staying.difference(&offsets).collect();
-        ensure!(lost.is_empty(), "compaction-loss: {lost:?} are gone in {:?}", self.cleaning);
-        // Records below log start may still be stored, and keep their markers.
+        ensure!(lost.is_empty(), "compaction-loss: offsets {lost:?} were lost by {:?}", self.cleaning);
+
+        // Records below the log start offset may still be stored, in which case their markers are kept too.
         let deleted = self.rows.iter().filter(|row| row.offset() < self.log_start && self.is_committed(row));
         let may_stay: Vec<_> = deleted.filter_map(|row| self.marker_of(row)).map(Row::offset).collect();
         let mut keys = BTreeSet::new();
         for row in seen {
             let at = row.offset();
             ensure!(self.rows_from(at).first() == Some(row), "{row:?} was not written");
-            ensure!(!self.gone.contains(&at), "time-travel: {at} is back");
+            ensure!(!self.gone.contains(&at), "time-travel: removed offset {at} has reappeared");
             ensure!(self.marker_of(row).is_none_or(|it| offsets.contains(&it.offset())), "{at} has lost its marker");
             if at < cleaned_end && row.commits.is_none() {
-                ensure!(self.is_committed(row), "{at} is aborted, and in a cleaned segment");
-                ensure!(row.record.key.as_ref().is_none_or(|key| keys.insert(key)), "the key of {at} is there twice");
+                ensure!(self.is_committed(row), "aborted record {at} is in a cleaned segment");
+                ensure!(row.record.key.as_ref().is_none_or(|key| keys.insert(key)), "the key at offset {at} is duplicated");
             }
-            ensure!(!is_done || staying.contains(&at) || may_stay.contains(&at), "{at} outlives {:?}", self.cleaning);
+            ensure!(!is_done || staying.contains(&at) || may_stay.contains(&at), "{at} was not removed by {:?}", self.cleaning);
         }
         self.gone = self.rows.iter().map(Row::offset).filter(|at| !offsets.contains(at)).collect();
         Ok(())
     }
 
-    /// Checks what a consumer of committed records has got between log start and the last stable offset.
+    /// Checks the records that a `read_committed` consumer received between the log start offset and the last stable offset.
     pub(super) fn check_consumed(&self, consumed: &[Row]) -> Outcome {
-        ensure!(consumed.is_sorted_by(|a, b| a.offset() < b.offset()), "time-travel: offsets do not rise");
+        ensure!(consumed.is_sorted_by(|a, b| a.offset() < b.offset()), "time-travel: offsets are not increasing");
         ensure!(consumed.iter().all(|row| self.is_committed(row)), "an aborted record was consumed");
         let (has, wanted) = (table(consumed), table(self.committed(self.last_stable())));
         ensure!(has == wanted, "compaction-loss: a consumer has {has:?}, not {wanted:?}");

@@ -1,4 +1,4 @@
-//! Reads a log as clients do, and compares it with the model.
+//! Reads a log the way clients do and compares the result with the model.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use crate::log::name::{INDEX, LOG};
 use crate::log::{Fetched, Log, Reading, TimedOffset};
 use crate::protocol::batch::{BatchHeader, crc_matches};
 
-/// One fetch, which warms what is cold.
+/// Performs one fetch, loading cold data into the page cache as needed.
 pub(super) fn fetch(log: &Log, range: &Range<Offset>, max_bytes: usize) -> Outcome<Fetched> {
     for _ in 0..100 {
         match log.read(range.start, max_bytes, range.end)? {
@@ -20,26 +20,26 @@ pub(super) fn fetch(log: &Log, range: &Range<Offset>, max_bytes: usize) -> Outco
             Reading::NeedsDevice(cold) => drop(log.warm(cold)?),
         }
     }
-    Err("warming goes on for ever".into())
+    Err("the data is still cold after 100 attempts".into())
 }
 
-/// The records of a fetch from an offset on.
+/// Returns the records of a fetch result at or after offset `from`.
 pub(super) fn rows_of(fetched: &Fetched, from: Offset) -> Outcome<Vec<Row>> {
     let (mut bytes, mut all) = (Bytes::from(fetched.slices.concat()), Vec::new());
     while !bytes.is_empty() {
         let header = BatchHeader::parse(&bytes)?;
         let batch = bytes.split_to(header.size_bytes());
         let rows = Row::all_of(&batch)?;
-        ensure!(crc_matches(&batch) && header.last_offset() >= from.0, "{header:?} is served for {from}");
+        ensure!(crc_matches(&batch) && header.last_offset() >= from.0, "invalid batch {header:?} was served for offset {from}");
         ensure!(rows.last().map(|row| row.record.offset) == Some(header.last_offset()), "{header:?} ends with a gap");
         let latest = rows.iter().map(|row| row.record.timestamp).max();
-        ensure!(latest == Some(header.max_timestamp), "{header:?} has the time of a removed record");
+        ensure!(latest == Some(header.max_timestamp), "{header:?} has the timestamp of a removed record");
         all.extend(rows.into_iter().filter(|row| row.offset() >= from));
     }
     Ok(all)
 }
 
-/// A consumer of committed records.
+/// A `read_committed` consumer.
 #[derive(Clone, Default)]
 pub(super) struct Consumer {
     pub(super) position: Offset,
@@ -71,7 +71,7 @@ impl Consumer {
 }
 
 impl Replica {
-    /// All records and markers from log start on.
+    /// Returns all records and transaction markers from the log start offset onward.
     pub(super) fn rows(&self) -> Outcome<Vec<Row>> {
         let (mut left, mut rows) = (self.model.log_start..self.model.end(), Vec::new());
         while !left.is_empty() {
@@ -87,33 +87,37 @@ impl Replica {
         Ok(self.rows()?.iter().map(|row| row.record.offset).collect())
     }
 
-    /// Checks what readers see from the start, and from every offset.
+    /// Verifies reads from the start of the log and from every offset.
     pub(super) fn check(&mut self) -> Outcome {
         self.check_every(1)?;
         self.check_files()
     }
 
-    /// Checks what readers see from the start, and from offsets that are `stride` apart.
+    /// Verifies reads from the start of the log and from every `stride`-th offset.
     pub(super) fn check_every(&mut self, stride: usize) -> Outcome {
         let (seen, cleaned) = (self.rows()?, self.log.cleaned());
         self.model.check(&seen, cleaned.end, self.model.cleaning.is_done(cleaned))?;
+
         let (mut consumer, last_stable) = (Consumer::at(self.model.log_start), self.model.last_stable());
         while consumer.position < last_stable {
             consumer.poll(&self.log, last_stable, 1000)?;
         }
         self.model.check_consumed(&consumer.rows)?;
+
         let first = usize::try_from(self.disk.ops())? % stride;
         for row in self.model.rows_from(self.model.log_start).iter().skip(first).step_by(stride) {
             self.check_from(row.offset(), &seen, last_stable)?;
             self.check_lookups(row, &seen)?;
         }
+
         let found = self.log.max_timestamp(self.model.log_start..self.model.end())?;
         let latest = seen.iter().rev().max_by_key(|row| row.record.timestamp).map(timed);
         let is_deleted = found.is_some_and(|it| it.offset < self.model.log_start);
         ensure!(found == latest || is_deleted, "the latest record is {latest:?}, not {found:?}");
+
         let is_tombstone = |row: &&Row| row.record.key.is_some() && row.record.value.is_none();
         if let Some(first) = seen.iter().find(is_tombstone).map(Row::offset).filter(|at| *at < cleaned.end) {
-            ensure!(self.log.first_expiring().is_some_and(|at| at <= first), "the tombstone at {first} is not noted");
+            ensure!(self.log.first_expiring().is_some_and(|at| at <= first), "the tombstone at {first} is not tracked");
         }
         Ok(())
     }
@@ -135,13 +139,13 @@ impl Replica {
         Ok(())
     }
 
-    /// Looks up the time and the epoch of a record, which may be gone.
+    /// Verifies the timestamp and leader epoch lookups for a record, which compaction may have removed.
     fn check_lookups(&self, row: &Row, seen: &[Row]) -> Outcome {
         let (time, end) = (row.record.timestamp, self.model.end());
         for start in [self.model.log_start, row.offset()] {
             let found = self.log.offset_for_time(Timestamp(time), start..end)?;
             let first = seen.iter().find(|it| it.offset() >= start && it.record.timestamp >= time).map(timed);
-            ensure!(found == first, "time {time} from {start} on is at {first:?}, not {found:?}");
+            ensure!(found == first, "timestamp {time} from offset {start}: expected {first:?}, found {found:?}");
         }
         let next = self.model.terms.iter().find(|(term, _)| *term > row.epoch).map_or(end, |(_, first)| *first);
         let found = (self.log.epoch_at(row.offset()), self.log.end_offset_for_epoch(row.epoch));
@@ -149,7 +153,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Checks that each file among the cleaned ones belongs to a segment.
+    /// Verifies that every file in the `cleaned` directory belongs to a listed segment.
     pub(super) fn check_files(&self) -> Outcome {
         self.disk.run_all();
         let listed = self.cleaned_paths();

@@ -1,7 +1,6 @@
 //! Writes one cleaned segment.
 //!
-//! As in every segment, each entry begins at the offset where the one before it ends: that is how base offsets are
-//! checked, which no CRC covers. So placeholders stand for the offsets that were removed.
+//! As in any segment, each entry starts at the offset where the previous one ends. Base offsets are verified this way, because the CRC does not cover them. The writer therefore fills removed offset ranges with placeholder entries.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -20,25 +19,25 @@ use crate::log::partition_log::Log;
 use crate::log::segment::{Segment, path};
 use crate::protocol::batch::{BatchHeader, stamp_crc};
 
-/// Bytes that are written at a time.
+/// The number of buffered bytes that triggers a write.
 const WRITE_BYTES: usize = 256 << 10;
-/// Bytes between two syncs: producers' syncs must not wait behind a whole segment's.
+/// The number of bytes written between syncs. Syncing incrementally keeps producer syncs from waiting behind the sync of a whole segment.
 const SYNC_BYTES: u64 = 2 << 20;
 
-/// Removes the files of a segment that the journal does not list, when it is dropped.
+/// A guard that, when dropped, removes the files of a segment that the journal does not list yet.
 struct Unlisted(Option<(Arc<Log>, SegmentName)>);
 
 impl Drop for Unlisted {
     fn drop(&mut self) {
         let Some((log, name)) = self.0.take() else { return };
         let (disk, dir) = (log.disk(), cleaned_directory(log.id));
-        // What cannot be removed now, the next start removes.
+        // Ignore errors: the next startup removes any leftover files.
         let remove = move || [LOG, INDEX].iter().for_each(|suffix| drop(disk.remove_file(&path(&dir, name, suffix))));
         log.background.later(&log.disk, remove);
     }
 }
 
-/// A durable segment that is not swapped in yet.
+/// A durable segment that has not been swapped in yet.
 pub(super) struct NewSegment {
     pub(super) segment: Arc<Segment>,
     unlisted: Unlisted,
@@ -55,10 +54,10 @@ pub(super) struct SegmentWriter {
     log: Arc<Log>,
     file: Arc<dyn DiskFile>,
     unlisted: Unlisted,
-    /// The entries so far.
+    /// The manifest metadata for the entries added so far.
     listed: CleanedFile,
     index: Index,
-    /// What is not in the file yet.
+    /// The bytes that have not been written to the file yet.
     buffer: Vec<u8>,
 
     written: u64,
@@ -95,17 +94,17 @@ impl SegmentWriter {
         self.written + self.buffer.len() as u64
     }
 
-    /// The time of the first batch that has one.
+    /// Returns the first batch timestamp in the segment, if any batch has one.
     pub(super) fn since(&self) -> Option<Timestamp> {
         Some(self.index.first_timestamp()).filter(|time| time.0 >= 0)
     }
 
-    /// Notes that a horizon above this offset would remove something.
+    /// Records that the segment has a tombstone or marker at `offset` that can be removed once the tombstone horizon passes it.
     pub(super) fn expires(&mut self, offset: Offset) {
         self.listed.first_expiring.get_or_insert(offset);
     }
 
-    /// Adds a batch: its header, whose length and CRC are set here, and its records as they are stored.
+    /// Appends a batch. `records` must be in stored (possibly compressed) form. The length and CRC in the header are recomputed.
     pub(super) fn keep(&mut self, header: &BatchHeader, records: &[u8]) -> Result<(), CleanError> {
         self.fill(Offset(header.base_offset))?;
         let header = header.with_records(records.len()).ok_or(CleanError::Unfit("a batch is too long"))?;
@@ -117,7 +116,7 @@ impl SegmentWriter {
         if self.buffer.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
     }
 
-    /// Adds placeholders for the offsets before `next`.
+    /// Appends placeholder entries to fill the offset gap up to `next`.
     fn fill(&mut self, next: Offset) -> Result<(), CleanError> {
         while self.listed.end.offset < next {
             let Point { index, offset, .. } = self.listed.end;
@@ -145,7 +144,7 @@ impl SegmentWriter {
             return Err(CleanError::Room(2 * self.size_bytes()));
         }
         while_open(&self.log, || {
-            // Where space is found only at the sync, a full disk would end the broker.
+            // Preallocate, because some filesystems only report a full disk at sync time, and a failed sync stops the broker.
             self.file.allocate(self.written, bytes)?;
             self.file.write_at(self.written, &[IoSlice::new(&self.buffer)])
         })?;
@@ -158,13 +157,14 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Ends the segment at an offset, and makes it durable.
+    /// Ends the segment at offset `end` and makes it durable.
     pub(super) fn finish(mut self, end: Offset, flaws: Flaws) -> Result<NewSegment, CleanError> {
         self.fill(end)?;
         if self.listed.end.offset != end {
-            return Err(CleanError::Unfit("a batch reaches past the end"));
+            return Err(CleanError::Unfit("a batch extends past the end of the segment"));
         }
         self.write()?;
+
         let Self { log, file, unlisted, listed, index, .. } = self;
         let (dir, index) = (cleaned_directory(log.id), index.encode(listed.name, listed.end));
         let segment = Segment::cleaned(&dir, listed, file);
@@ -172,7 +172,7 @@ impl SegmentWriter {
             if !flaws.has(Flaw::CleanedBytesUnsynced) {
                 segment.file.sync()?;
             }
-            // An error does no harm: the file is a cache.
+            // Ignore errors, because the index file is only a cache.
             drop(segment.write_index_file(log.disk.as_ref(), INDEX, &index));
             if !flaws.has(Flaw::CleanedNameUnsynced) {
                 log.disk.sync_dir(&dir)?;
@@ -184,16 +184,16 @@ impl SegmentWriter {
 }
 
 impl Log {
-    /// Checks that so many bytes of cleaned segments fit on the disk, beside what the broker keeps free. Blocks.
+    /// Checks that the disk has space for `bytes` of cleaned segments in addition to the broker's reserve. This call blocks.
     ///
     /// # Errors
-    /// [`CleanError::Room`]; those of the disk.
+    /// Returns [`CleanError::Room`] if there is not enough space, or any I/O error from the disk.
     pub fn check_room_to_clean(&self, bytes: u64) -> Result<(), CleanError> {
         if room_for_batches(self.disk.space()?) < bytes { Err(CleanError::Room(bytes)) } else { Ok(()) }
     }
 }
 
-/// Changes a log's files, unless it is closed: they may be another replica's then.
+/// Runs `change` on the log's files unless the log is closed. The files of a closed log may already belong to another replica.
 fn while_open<T>(log: &Log, change: impl FnOnce() -> io::Result<T>) -> Result<T, CleanError> {
     Ok(log.background.now(|| (!log.is_closed()).then(change)).flatten().ok_or(LogError::Closed)??)
 }

@@ -1,12 +1,11 @@
-//! Checks of a [`Disk`](crate::log::disk::Disk)'s arguments: paths must be relative and stay in the data directory,
-//! positions must be possible in a file.
+//! Argument validation for [`Disk`](crate::log::disk::Disk). Paths must be relative and stay inside the data directory, and positions must be valid file offsets.
 
 use std::io::{self, ErrorKind};
 
-/// Checks a file's path: at least one part, none of them empty, `.` or `..`, no NUL.
+/// Validates a file path. It must have at least one component, contain no NUL byte, and have no empty, `.` or `..` component.
 ///
 /// # Errors
-/// `InvalidInput`, naming the path.
+/// Returns an `InvalidInput` error that includes the path.
 pub(super) fn check_file(path: &str) -> io::Result<()> {
     let plain = |part: &str| !part.is_empty() && part != "." && part != ".." && !part.contains('\0');
     if path.split('/').all(plain) {
@@ -16,28 +15,28 @@ pub(super) fn check_file(path: &str) -> io::Result<()> {
     }
 }
 
-/// Checks a directory's path: as for a file, or `""`, which is the data directory itself.
+/// Validates a directory path. It must be a valid file path or `""`, which refers to the data directory.
 ///
 /// # Errors
-/// `InvalidInput`, naming the path.
+/// Returns an `InvalidInput` error that includes the path.
 pub(super) fn check_dir(path: &str) -> io::Result<()> {
     if path.is_empty() { Ok(()) } else { check_file(path) }
 }
 
-/// A path's parent directory (`""` at the top) and its last part.
+/// Splits a path into its parent directory (`""` at the top level) and its last component.
 pub(super) fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }
 
-/// The end of `pos..pos+len`.
+/// Returns the end position of the range `pos..pos+len`.
 ///
 /// # Errors
-/// `InvalidInput` if no file can be that long.
+/// Returns `InvalidInput` if the end exceeds the maximum file offset.
 pub(super) fn end_of(pos: u64, len: u64) -> io::Result<u64> {
     pos.checked_add(len).filter(|&end| i64::try_from(end).is_ok()).ok_or_else(|| ErrorKind::InvalidInput.into())
 }
 
-/// A length in memory as a length in a file.
+/// Converts an in-memory length to a file length.
 pub(super) fn wide(len: usize) -> u64 {
     u64::try_from(len).expect("a length fits u64")
 }

@@ -1,4 +1,4 @@
-//! What [`Disk`]'s documentation promises, checked on every implementation.
+//! Checks the documented guarantees of [`Disk`] against every implementation.
 
 use std::any::Any;
 use std::io::{ErrorKind, IoSlice};
@@ -9,7 +9,7 @@ use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::mmap::{MmapDisk, MmapOptions};
 use crate::log::disk::{DirEntry, Disk, DiskFile, Lane, Open};
 
-/// A disk under test, and how to run its jobs.
+/// A disk under test, with a function that runs its queued jobs.
 struct Subject {
     disk: Arc<dyn Disk>,
     run_jobs: Box<dyn Fn()>,
@@ -38,12 +38,12 @@ fn mmap() -> Subject {
     real(MmapOptions::default())
 }
 
-/// Every descriptor and map is closed as soon as another is wanted, and every map is as short as can be.
+/// Creates an `MmapDisk` that evicts descriptors and maps as early as possible and uses the smallest possible maps.
 fn tiny_mmap() -> Subject {
     real(MmapOptions { open_files: 0, maps: 0, map_step_bytes: 1, flush_threads: 1, ..MmapOptions::default() })
 }
 
-/// One test for each promise and implementation.
+/// Generates one test for each combination of guarantee and implementation.
 macro_rules! contract {
     ($($promise:ident)*) => {
         mod mem_disk {
@@ -155,7 +155,7 @@ fn many_buffers_are_written_one_behind_the_other(on: &Subject) {
     assert_eq!(get(&*file, 5, whole.len()), whole);
     file.write_at(0, &[]).unwrap();
     file.write_at(1 << 20, &[IoSlice::new(b""), IoSlice::new(b"")]).unwrap();
-    assert_eq!(file.len().unwrap(), 5 + whole.len() as u64, "writing nothing changes nothing");
+    assert_eq!(file.len().unwrap(), 5 + whole.len() as u64, "an empty write must not change the length");
 }
 
 fn a_gap_reads_as_zeros(on: &Subject) {
@@ -182,7 +182,7 @@ fn a_read_only_handle_refuses_changes(on: &Subject) {
     assert_eq!(kind(file.allocate(0, 100)), ErrorKind::PermissionDenied);
     assert_eq!(get(&*file, 0, 9), b"abc");
     put(&*open(on, "a"), 0, b"xyz");
-    assert_eq!(get(&*file, 0, 9), b"xyz", "another handle of the same file still writes");
+    assert_eq!(get(&*file, 0, 9), b"xyz", "another handle to the same file can still write");
 }
 
 fn allocating_leaves_the_length_alone(on: &Subject) {
@@ -205,7 +205,7 @@ fn set_len_cuts_and_extends_with_zeros(on: &Subject) {
     file.set_len(6000).unwrap();
     assert_eq!(file.len().unwrap(), 6000);
     assert_eq!(get(&*file, 0, 700), [9; 700]);
-    assert_eq!(get(&*file, 700, 9000), [0; 5300], "what was cut does not come back");
+    assert_eq!(get(&*file, 700, 9000), [0; 5300], "truncated bytes must not reappear");
     file.set_len(0).unwrap();
     assert!(file.is_empty().unwrap());
 }
@@ -255,7 +255,7 @@ fn fresh_bytes_are_resident_and_eviction_keeps_them_readable(on: &Subject) {
     file.sync().unwrap();
     file.evict().unwrap();
     assert_eq!(get(&*file, 0, 100_000), [3; 100_000]);
-    assert!(file.resident(0, 100_000).unwrap(), "reading makes warm");
+    assert!(file.resident(0, 100_000).unwrap(), "a read loads pages into the page cache");
 }
 
 fn unsynced_bytes_survive_eviction(on: &Subject) {
@@ -337,7 +337,7 @@ fn removing_needs_the_right_kind(on: &Subject) {
     assert_eq!(kind(on.disk.remove_file("d")), ErrorKind::IsADirectory);
     drop([open(on, "a"), new(on, "e")]);
     on.disk.remove_file("e").unwrap();
-    assert_eq!(get(&*inside, 0, 9), b"abc", "a removal that failed takes nothing from an open file");
+    assert_eq!(get(&*inside, 0, 9), b"abc", "a failed removal must not affect an open file");
     assert_eq!(kind(on.disk.remove_dir_all("b")), ErrorKind::NotFound);
     assert_eq!(kind(on.disk.remove_dir_all("a")), ErrorKind::NotADirectory);
     assert_eq!(names(on, ""), ["a", "d"]);

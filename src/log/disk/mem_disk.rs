@@ -1,28 +1,16 @@
-//! A [`Disk`] in memory for tests and the simulation: deterministic, with every fault that a real one shows.
+//! A deterministic in-memory [`Disk`] for tests and the simulation. It can inject all the faults of a real disk.
 //!
-//! It keeps two images, what a process sees and what the device holds, in 512-byte sectors and directory entries. One
-//! seeded generator makes every choice. It has no thread and no clock: its owner decides when jobs given to
-//! [`Disk::offload`] run, which may be on the simulation's clock.
+//! The disk keeps two images of its 512-byte sectors and directory entries: the state visible to the process and the state stored on the device. All random choices come from one seeded generator. The disk has no threads and no clock. Its owner decides when to run the jobs passed to [`Disk::offload`], for example on the simulated clock.
 //!
 //! # Faults
-//! - **Power cut** ([`MemDisk::cut_power_at`], [`MemDisk::cut_power_in_write`], [`MemDisk::cut_power_now`], then
-//!   [`MemDisk::after_power_cut`]): the write that is cut is torn. Any subset of what was not synced survives: sectors
-//!   (also in an older unsynced version), lengths, names. The zeros of [`DiskFile::set_len`] are unsynced like any
-//!   write: a file that was cut and has grown again may show its old bytes.
-//! - **Kill -9** ([`MemDisk::crash_process`], between two operations or before one that [`MemDisk::kill_at`] names):
-//!   everything written is there, and what was not synced is still unsynced.
-//! - **Failed sync** ([`MemDisk::fail_sync_at`]): an error; the pages count as clean from then on, and the bytes are
-//!   gone after [`DiskFile::evict`] or a power cut. Later syncs are refused, as by the real disk; those of the next
-//!   process return `Ok`, as the kernel does.
-//! - **Full disk** ([`MemDisk::set_capacity`]), **a flipped bit** ([`MemDisk::flip_bit`]), **cold pages**
-//!   ([`MemDisk::set_cold`]), **directories that cannot be removed** ([`MemDisk::refuse_removals`]).
-//! - **Planted bugs** for testing the tests: [`MemDisk::set_sync_is_noop`], [`MemDisk::set_dir_sync_is_noop`],
-//!   [`MemDisk::skip_syncs`].
+//! - **Power failure** ([`MemDisk::cut_power_at`], [`MemDisk::cut_power_in_write`], [`MemDisk::cut_power_now`], followed by [`MemDisk::after_power_cut`]): the interrupted write is torn. Any subset of the unsynced sectors, file lengths and directory entries survives, and a sector may survive in an older unsynced version. The zeros from [`DiskFile::set_len`] are unsynced like any other write, so a file that was truncated and then extended may show its old bytes.
+//! - **Kill -9** ([`MemDisk::crash_process`], either between two operations or before the operation set with [`MemDisk::kill_at`]): all written data is still readable, and unsynced data remains unsynced.
+//! - **Failed sync** ([`MemDisk::fail_sync_at`]): the sync returns an error and the pages are marked clean, so their data is lost after [`DiskFile::evict`] or a power failure. Later syncs are rejected, as on the real disk. After a restart, syncs return `Ok` again, as they do in the kernel.
+//! - **Full disk** ([`MemDisk::set_capacity`]), **flipped bits** ([`MemDisk::flip_bit`]), **cold pages** ([`MemDisk::set_cold`]), and **failed directory removals** ([`MemDisk::refuse_removals`]).
+//! - **Planted bugs**, which verify that tests detect missing syncs: [`MemDisk::set_sync_is_noop`], [`MemDisk::set_dir_sync_is_noop`], [`MemDisk::skip_syncs`].
 //!
 //! # Operations
-//! Operations that change state are numbered, from 0 on each disk and again after a restart: writes, `allocate`,
-//! `set_len`, creations (each directory of `create_dir_all`, the file of `lock`), renames, removals (each entry of
-//! `remove_dir_all`), syncs of files and directories; failing ones count too.
+//! Mutating operations are numbered from 0 on each disk, and the numbering resets on restart. They are: writes, `allocate`, `set_len`, creations (each directory in `create_dir_all`, and the file in `lock`), renames, removals (each entry in `remove_dir_all`), and file and directory syncs. Failed operations are also counted.
 //!
 //! [`Disk`]: crate::log::disk::Disk
 //! [`Disk::offload`]: crate::log::disk::Disk::offload
@@ -47,13 +35,13 @@ use crate::log::disk::{Job, Lane};
 
 pub use self::state::Counters;
 
-/// Takes over the jobs of [`Disk::offload`](crate::log::disk::Disk::offload), to run them on the simulation's clock.
+/// A scheduler that receives the jobs passed to [`Disk::offload`](crate::log::disk::Disk::offload) and runs them on the simulated clock.
 pub type Defer = Arc<dyn Fn(Lane, Job) + Send + Sync>;
 
-/// Whether the sync of a path does nothing.
+/// A predicate that selects the paths whose syncs are skipped.
 type SkipSync = Arc<dyn Fn(&MemDisk, &str) -> bool + Send + Sync>;
 
-/// What an operation is called in the trace.
+/// The operation code that is recorded in the trace hash.
 #[derive(Clone, Copy)]
 enum Op {
     CreateDir = 1,
@@ -74,7 +62,7 @@ enum Op {
     Sync,
 }
 
-/// A disk in memory. Cloning makes another handle of the same disk. See the module's documentation.
+/// An in-memory disk. A clone is another handle to the same disk. See the module documentation.
 #[derive(Clone)]
 pub struct MemDisk {
     shared: Arc<Shared>,
@@ -111,25 +99,25 @@ fn power_is_off() -> io::Error {
 }
 
 impl MemDisk {
-    /// A disk whose jobs run at once, inside `Disk::offload`: for unit tests.
+    /// Creates a disk that runs jobs immediately, inside `Disk::offload`. Intended for unit tests.
     #[must_use]
     pub fn inline() -> Self {
         Self::new(State::new(0), Jobs::Inline)
     }
 
-    /// A disk whose jobs wait until the test calls [`Self::run_next`] or [`Self::run_all`].
+    /// Creates a disk that queues jobs until the test calls [`Self::run_next`] or [`Self::run_all`].
     #[must_use]
     pub fn queued() -> Self {
         Self::new(State::new(0), Jobs::Queued(Mutex::default()))
     }
 
-    /// A disk that hands its jobs to `defer`. Jobs of a killed process do nothing when they run.
+    /// Creates a disk that passes its jobs to `defer`. Jobs submitted by a killed process become no-ops.
     #[must_use]
     pub fn with_defer(defer: Defer) -> Self {
         Self::new(State::new(0), Jobs::Deferred(defer))
     }
 
-    /// The same disk, with its choices drawn from `seed` (0 otherwise).
+    /// Sets the seed for the disk's random choices. The default seed is 0.
     #[must_use]
     pub fn seeded(self, seed: u64) -> Self {
         lock(&self.shared.state).rng = chance::Rng::new(seed);
@@ -142,7 +130,7 @@ impl MemDisk {
 
     // ---- jobs -------------------------------------------------------------------------------------------------------
 
-    /// Runs the oldest waiting job of a [`Self::queued`] disk; `false` if there is none.
+    /// Runs the oldest pending job of a [`Self::queued`] disk. Returns `false` if the queue is empty.
     pub fn run_next(&self) -> bool {
         let job = match &self.shared.jobs {
             Jobs::Queued(queue) => lock(queue).pop_front(),
@@ -151,12 +139,12 @@ impl MemDisk {
         job.map(|job| job()).is_some()
     }
 
-    /// Runs the waiting jobs of a [`Self::queued`] disk, and those that they queue; returns how many.
+    /// Runs all pending jobs of a [`Self::queued`] disk, including any jobs that they enqueue. Returns the number of jobs run.
     pub fn run_all(&self) -> usize {
         std::iter::repeat_with(|| self.run_next()).take_while(|&ran| ran).count()
     }
 
-    /// How many jobs of a [`Self::queued`] disk wait.
+    /// Returns the number of pending jobs of a [`Self::queued`] disk.
     #[must_use]
     pub fn waiting_jobs(&self) -> usize {
         match &self.shared.jobs {
@@ -167,15 +155,12 @@ impl MemDisk {
 
     // ---- faults -----------------------------------------------------------------------------------------------------
 
-    /// Cuts the power during operation number `op` (the next one if that is past). That operation does any part of its
-    /// work and fails. Later ones fail and do nothing.
+    /// Schedules a power failure during operation number `op`, or during the next operation if `op` has already run. The interrupted operation completes an arbitrary part of its work and fails. Later operations fail without effect.
     pub fn cut_power_at(&self, op: u64) {
         lock(&self.shared.state).cut_at = Some(op);
     }
 
-    /// Kills the process before operation number `op` (the next one if that is past). That one and all later ones do
-    /// nothing and fail. [`Self::crash_process`] gives the next process's disk, or [`Self::after_power_cut`] if the
-    /// power goes first.
+    /// Schedules a process kill before operation number `op`, or before the next operation if `op` has already run. That operation and all later ones fail without effect. To get the disk for the next process, call [`Self::crash_process`], or [`Self::after_power_cut`] to simulate a power failure before the restart.
     pub fn kill_at(&self, op: u64) {
         lock(&self.shared.state).kill_at = Some(op);
     }
@@ -197,23 +182,21 @@ impl MemDisk {
         }
     }
 
-    /// Sets a hook that runs once, when the power is cut: inside the operation that is cut, without any lock held.
+    /// Sets a hook that runs once when the power is cut. It runs inside the interrupted operation, with no lock held.
     pub fn on_cut(&self, hook: impl FnOnce() + Send + 'static) {
         lock(&self.shared.state).on_cut = Some(Box::new(hook));
     }
 
-    /// Whether the power was cut or the process killed, so that everything returns an error.
+    /// Returns whether the power was cut or the process was killed, in which case every operation fails.
     #[must_use]
     pub fn is_cut(&self) -> bool {
         lock(&self.shared.state).power != Power::On
     }
 
-    /// A new disk with what may be found when the power is back: everything synced and an arbitrary subset of the rest.
-    /// Cuts the power if it is on. Each call may find something else. Planted bugs and capacity stay; planned faults
-    /// and locks go.
+    /// Returns a new disk in a state that is possible after a power failure: all synced data and an arbitrary subset of the unsynced data. Cuts the power first if it is still on. Each call may return a different state. Planted bugs and the capacity limit carry over, while scheduled faults and locks are cleared.
     ///
     /// # Panics
-    /// If the state has moved on to another disk by [`Self::crash_process`].
+    /// Panics if [`Self::crash_process`] has moved the state to another disk.
     #[must_use]
     pub fn after_power_cut(&self) -> Self {
         self.cut_power_now();
@@ -222,12 +205,10 @@ impl MemDisk {
         self.restarted(state.after_power_cut())
     }
 
-    /// Kills the process (kill -9) and returns the next one's disk. All that was written is there, but what was not
-    /// synced can still be lost by a later power cut. Waiting jobs do not run, and locks are free. This disk and its
-    /// files only return errors from now on.
+    /// Simulates `kill -9` and returns the disk for the next process. All written data is still readable, but a later power failure can still lose unsynced data. Pending jobs are dropped and locks are released. From now on, every operation on this disk and its files fails.
     ///
     /// # Panics
-    /// If the power was cut, or the process already killed.
+    /// Panics if the power was cut or if this method was already called.
     #[must_use]
     pub fn crash_process(&self) -> Self {
         let next = {
@@ -248,35 +229,33 @@ impl MemDisk {
         next
     }
 
-    /// Plants a bug: syncs of files return `Ok` and make nothing durable.
+    /// Plants a bug: file syncs return `Ok` without making anything durable.
     pub fn set_sync_is_noop(&self, noop: bool) {
         lock(&self.shared.state).sync_is_noop = noop;
     }
 
-    /// Plants a bug: syncs of directories return `Ok` and make nothing durable.
+    /// Plants a bug: directory syncs return `Ok` without making anything durable.
     pub fn set_dir_sync_is_noop(&self, noop: bool) {
         lock(&self.shared.state).dir_sync_is_noop = noop;
     }
 
-    /// Plants a bug: from now on no sync makes anything durable, and a power cut takes the disk back to what is durable
-    /// now, whole and consistent. Nothing on it shows what is gone.
+    /// Plants a bug: all future syncs are ignored, and a power failure rolls the disk back to the state that is durable now. That state is consistent, so the data loss cannot be detected from the disk contents.
     pub fn ignore_syncs(&self) {
         let mut state = lock(&self.shared.state);
         (state.sync_is_noop, state.dir_sync_is_noop, state.merciless) = (true, true, true);
     }
 
-    /// Sets whether a power cut takes all that was not synced, instead of any part of it.
+    /// Sets whether a power failure loses all unsynced data instead of a random subset.
     pub fn set_merciless(&self, merciless: bool) {
         lock(&self.shared.state).merciless = merciless;
     }
 
-    /// Tears the next write to a file whose path ends with `name_ends`, and cuts the power in it.
+    /// Cuts the power during the next write to a file whose path ends with `name_ends`, tearing that write.
     pub fn cut_power_in_write(&self, name_ends: &str) {
         lock(&self.shared.state).cut_in_write = Some(name_ends.to_owned());
     }
 
-    /// Plants a bug: syncs of the files and directories that `skip` names return `Ok` and make nothing durable. `skip`
-    /// is called with the disk and the path that the file was opened by.
+    /// Plants a bug: syncs of the files and directories for which `skip` returns `true` succeed without making anything durable. `skip` is called with the disk and the path under which the file was opened.
     pub fn skip_syncs(&self, skip: impl Fn(&Self, &str) -> bool + Send + Sync + 'static) {
         *lock(&self.shared.skip_sync) = Some(Arc::new(skip));
     }
@@ -293,39 +272,39 @@ impl MemDisk {
         skip.is_some_and(|skip| skip(self, path))
     }
 
-    /// Lets sync number `nth` fail (see [`Counters::syncs`]), and refuses all later ones of this process.
+    /// Makes sync number `nth` fail (see [`Counters::syncs`]). All later syncs by this process are rejected.
     pub fn fail_sync_at(&self, nth: u64) {
         lock(&self.shared.state).fail_sync_at = Some(nth);
     }
 
-    /// Does what [`Self::fail_sync_at`] does, and from then on the device takes nothing at all from this process.
+    /// Like [`Self::fail_sync_at`], but the device fails permanently for this process, so the failure itself cannot be recorded durably either.
     pub fn die_at_sync(&self, nth: u64) {
         let mut state = lock(&self.shared.state);
         (state.fail_sync_at, state.dies) = (Some(nth), true);
     }
 
-    /// Refuses the next `count` removals of whole directories, and removes nothing of them.
+    /// Makes the next `count` recursive directory removals fail without removing anything.
     pub fn refuse_removals(&self, count: u64) {
         lock(&self.shared.state).refused_removals = count;
     }
 
-    /// Limits the space; `None` lifts the limit. What is used already stays.
+    /// Sets the disk capacity, or removes the limit if `bytes` is `None`. Existing data is kept even if it exceeds the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         lock(&self.shared.state).capacity_bytes = bytes;
     }
 
-    /// Sets when all files were last written to: the disk has no clock. Without this, they have no such time.
+    /// Sets the modification time reported for all files. The disk has no clock, so by default files have no modification time.
     pub fn set_modified(&self, time: Timestamp) {
         lock(&self.shared.state).modified = Some(time);
     }
 
-    /// Flips one bit (0 is the lowest) of the byte at `pos`, on the device and in memory.
+    /// Flips one bit of the byte at `pos`, both on the device and in the page cache. Bit 0 is the least significant.
     ///
     /// # Errors
-    /// If there is no such file or byte.
+    /// Fails if the file does not exist or `pos` is beyond its end.
     ///
     /// # Panics
-    /// If `bit` is above 7.
+    /// Panics if `bit` is greater than 7.
     pub fn flip_bit(&self, path: &str, pos: u64, bit: u32) -> io::Result<()> {
         assert!(bit < 8, "a byte has eight bits");
         let mut state = lock(&self.shared.state);
@@ -338,10 +317,10 @@ impl MemDisk {
         Ok(())
     }
 
-    /// Flips one bit as [`Self::flip_bit`] does, on the device alone: memory still has the old byte.
+    /// Flips one bit like [`Self::flip_bit`], but only on the device. The page cache keeps the original byte.
     ///
     /// # Errors
-    /// If there is no such file.
+    /// Fails if the file does not exist.
     pub fn rot_bit(&self, path: &str, pos: u64, bit: u32) -> io::Result<()> {
         let mut state = lock(&self.shared.state);
         let id = state.find(path)?;
@@ -349,10 +328,10 @@ impl MemDisk {
         Ok(())
     }
 
-    /// Makes a file's pages cold (not in memory), until they are read or written.
+    /// Marks a file's pages as cold (not in the page cache) until they are next read or written.
     ///
     /// # Errors
-    /// If there is no such file.
+    /// Fails if the file does not exist.
     pub fn set_cold(&self, path: &str) -> io::Result<()> {
         let mut state = lock(&self.shared.state);
         let id = state.find(path)?;
@@ -360,20 +339,19 @@ impl MemDisk {
         Ok(())
     }
 
-    /// What this disk has done so far.
+    /// Returns the disk's I/O counters.
     #[must_use]
     pub fn counters(&self) -> Counters {
         lock(&self.shared.state).counters
     }
 
-    /// The number of the next operation that changes state.
+    /// Returns the number that the next mutating operation will get.
     #[must_use]
     pub fn ops(&self) -> u64 {
         self.counters().ops
     }
 
-    /// A hash over everything that was done to this disk, and to those that it was restarted from: two runs with the
-    /// same hash did the same operations with the same bytes in the same order.
+    /// Returns a hash of all operations on this disk, including those before restarts. Two runs with the same hash performed the same operations, with the same data, in the same order.
     #[must_use]
     pub fn trace_hash(&self) -> u64 {
         lock(&self.shared.state).trace.hash()
@@ -391,7 +369,7 @@ impl fmt::Debug for MemDisk {
 }
 
 impl Shared {
-    /// Runs an operation that changes nothing that a power cut could take.
+    /// Runs and traces an operation that is not numbered, because it changes nothing that a power failure could lose.
     fn look<T>(&self, op: Op, words: &[u64], act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = lock(&self.state);
         if state.power != Power::On {
@@ -404,7 +382,7 @@ impl Shared {
         act(&mut state)
     }
 
-    /// Runs a numbered operation. `act` is told whether the power fails during it, and then does any part of its work.
+    /// Runs a numbered operation. The second argument of `act` says whether the power fails during the operation, in which case `act` may do an arbitrary part of its work.
     fn change<T>(&self, op: Op, words: &[u64], act: impl FnOnce(&mut State, bool) -> io::Result<T>) -> io::Result<T> {
         let mut hook = None;
         let result = self.look(op, words, |state| {
@@ -428,7 +406,7 @@ impl Shared {
         result
     }
 
-    /// Runs a numbered operation that happens wholly or not at all.
+    /// Runs a numbered operation that is atomic with respect to power failures.
     fn change_whole<T>(&self, op: Op, path: &str, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         self.change(op, &[], |state, last| {
             state.trace.bytes(path.as_bytes());

@@ -1,16 +1,12 @@
-//! The real [`Disk`]: a directory of files, written with `pwritev` and read through read-only maps. Linux only.
+//! The production [`Disk`]: a directory of files that are written with `pwritev` and read through read-only memory maps. Linux only.
 //!
-//! Its child `map` holds the only `unsafe` of the crate, and `lanes` starts the only threads of the pure modules.
+//! The `map` submodule contains the crate's only `unsafe` code, and `lanes` is the only pure module that starts threads.
 //!
 //! # Invariants
-//! - Nothing is written through a map: a full disk or a bad sector is an error of a system call, not a signal.
-//! - A file with unsynced writes keeps its descriptor, to which the kernel reports a failed writeback. Other
-//!   descriptors, and maps, are caches with a limit: the least recently used goes first. With too many unsynced files,
-//!   the oldest are synced. When the process has no descriptor left, all that need not stay are closed.
-//! - One file has one `SharedFile`, however many handles; it follows renames. A closed descriptor is opened again by name,
-//!   and the file found there must be the same inode.
-//! - After a failed sync every other sync of this disk fails, also one that runs meanwhile: the kernel would return
-//!   `Ok` although the bytes are gone. Only the note of the failure itself is still synced.
+//! - Nothing is written through a memory map, so a full disk or a bad sector causes a system call error rather than a signal.
+//! - A file with unsynced writes keeps its descriptor open, because the kernel reports writeback errors to that descriptor. Other descriptors and all maps are held in bounded LRU caches. If too many files are unsynced, the oldest ones are synced. If the process runs out of descriptors, every descriptor that can be closed safely is closed.
+//! - All handles to a file share one `SharedFile`, which tracks renames. A closed descriptor is reopened by path, and the path must still refer to the same inode.
+//! - After a failed sync, every other sync on this disk fails, including concurrent ones, because the kernel would return `Ok` even though the data is lost. The only exception is the sync that records the failure.
 
 mod file;
 mod lanes;
@@ -40,7 +36,7 @@ use crate::sync::Mutex;
 
 pub use self::options::{MmapOptions, files_max};
 
-/// A data directory on the operating system's filesystem. Dropping it waits for the jobs it was given.
+/// A data directory on the local filesystem. Dropping it waits for all submitted jobs to finish.
 #[derive(Debug)]
 pub struct MmapDisk {
     shared: Arc<Shared>,
@@ -48,10 +44,10 @@ pub struct MmapDisk {
 }
 
 impl MmapDisk {
-    /// Opens a data directory and starts one thread for each lane; creates the directory if it is missing, durably.
+    /// Opens a data directory, durably creating it if it is missing, and starts one thread for each lane.
     ///
     /// # Errors
-    /// If the directory can be neither found nor created, or no thread can be started.
+    /// Fails if the directory cannot be opened or created, or if a thread cannot be started.
     pub fn open(data_dir: PathBuf, options: MmapOptions) -> io::Result<Self> {
         let root = std::path::absolute(data_dir)?;
         create_durably(&root)?;
@@ -68,13 +64,13 @@ impl MmapDisk {
     }
 }
 
-/// What tells a directory from another one at the same path.
+/// Returns the device and inode numbers of a directory, which distinguish it from a replacement at the same path.
 fn id_of(dir: &Path) -> io::Result<(u64, u64)> {
     let metadata = fs::metadata(dir)?;
     Ok((metadata.dev(), metadata.ino()))
 }
 
-/// Creates a directory with its parents and syncs the parent of each one created.
+/// Creates a directory and its missing parents, and syncs the parent of each new directory.
 fn create_durably(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     fs::create_dir_all(dir)?;
@@ -97,7 +93,7 @@ impl Disk for MmapDisk {
     fn list(&self, dir: &str) -> io::Result<Vec<DirEntry>> {
         check_dir(dir)?;
         if dir.is_empty() && id_of(&self.shared.root)? != self.shared.root_id {
-            return Err(io::Error::new(ErrorKind::NotFound, "another directory has taken its place"));
+            return Err(io::Error::new(ErrorKind::NotFound, "the data directory was replaced by another directory"));
         }
         let mut entries = Vec::new();
         for entry in self.shared.with_descriptors(|| fs::read_dir(self.shared.path(dir)))? {
@@ -118,6 +114,7 @@ impl Disk for MmapDisk {
         if let Some(entry) = known {
             return Ok(Arc::new(MmapFile::new(entry, writable)));
         }
+
         let mut options = OpenOptions::new();
         options.read(true).write(writable).create_new(how == Open::New);
         let file = self.shared.with_descriptors(|| options.open(self.shared.path(path))).map_err(explain)?;
@@ -149,7 +146,7 @@ impl Disk for MmapDisk {
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
         check_file(path)?;
-        // Not under the lock: to remove a large file takes long, and other files must open meanwhile.
+        // Unlink without holding the lock: removing a large file is slow and must not block opening other files.
         let taken = self.shared.names.lock().forget(path);
         fs::remove_file(self.shared.path(path)).inspect_err(|_| self.shared.names.lock().restore(path, taken))
     }
@@ -157,7 +154,7 @@ impl Disk for MmapDisk {
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
         check_file(dir)?;
         self.shared.with_descriptors(|| fs::read_dir(self.shared.path(dir))).map(drop)?;
-        // Not under the lock, as above. If it fails, what is left is opened anew.
+        // Remove without holding the lock, so that opening other files is not blocked. If the removal fails, the remaining files must be opened again.
         self.shared.names.lock().forget(dir);
         self.shared.with_descriptors(|| fs::remove_dir_all(self.shared.path(dir)))
     }
@@ -170,7 +167,7 @@ impl Disk for MmapDisk {
 
     fn rename_after_failure(&self, from: &str, to: &str) -> io::Result<()> {
         self.rename(from, to)?;
-        // By a descriptor of its own, to which the kernel reports no earlier error.
+        // Sync through a new descriptor, because the kernel does not report earlier errors to it.
         self.shared.open_dir("")?.sync_all()
     }
 

@@ -1,7 +1,6 @@
-//! The seeded choices of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk), and the rolling hash that shows whether
-//! two runs were equal.
+//! The seeded random choices of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk), and the rolling hash used to check that two runs were identical.
 
-/// A splitmix64 generator: small, seedable, the same on every machine.
+/// A small, seedable splitmix64 generator that produces the same sequence on every platform.
 #[derive(Clone, Debug)]
 pub(super) struct Rng(u64);
 
@@ -18,7 +17,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number below `n`; 0 if `n` is 0.
+    /// Returns a random number less than `n`, or 0 if `n` is 0.
     pub(super) fn below(&mut self, n: u64) -> u64 {
         self.next().checked_rem(n).unwrap_or(0)
     }
@@ -28,7 +27,7 @@ impl Rng {
     }
 }
 
-/// How much of all unsynced data a power cut leaves.
+/// How much of the unsynced data survives a power failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Survival {
     Nothing,
@@ -45,8 +44,7 @@ impl Survival {
         }
     }
 
-    /// Chooses which of `n` unsynced things (sectors of one file, names) survive. Every subset is possible. Those that
-    /// break recovery code most often (a prefix, a suffix, one hole, nothing, everything) are likely, whatever `n` is.
+    /// Chooses which of `n` unsynced items (the sectors of one file, or directory entries) survive. Every subset is possible, but for any `n` the choice is biased towards the patterns that most often break recovery code: a prefix, a suffix, a single hole, nothing, and everything.
     pub(super) fn survivors(self, rng: &mut Rng, n: usize) -> Vec<bool> {
         let count = u64::try_from(n).expect("a count fits u64");
         let shape = match self {
@@ -54,7 +52,7 @@ impl Survival {
             Self::Everything => 1,
             Self::Some => rng.below(8),
         };
-        let at = usize::try_from(rng.below(count.max(1))).expect("below a usize");
+        let at = usize::try_from(rng.below(count.max(1))).expect("an index fits in usize");
         let eighths = 1 + rng.below(7);
         (0..n)
             .map(|i| match shape {
@@ -69,7 +67,7 @@ impl Survival {
             .collect()
     }
 
-    /// Whether a single unsynced thing survives.
+    /// Chooses whether a single unsynced item survives.
     pub(super) fn keeps(self, rng: &mut Rng) -> bool {
         match self {
             Self::Nothing => false,
@@ -79,7 +77,7 @@ impl Survival {
     }
 }
 
-/// A rolling hash over everything done to a disk. Not cryptographic: it only tells two runs apart.
+/// A rolling hash of all operations on a disk. It is only used to compare runs and is not cryptographic.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trace(u64);
 

@@ -1,11 +1,9 @@
-//! One file of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk): what a reader sees now, and what the device would
-//! hold after a power cut.
+//! A file of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk). It has two images: the contents that readers currently see, and the contents stored on the device.
 //!
 //! # Invariants
-//! - A sector where the two images differ is in `dirty` (a sync will write it) or in `lost` (a failed sync forgot it),
-//!   never in both.
-//! - Bytes of `now` past its length are zero. (The device may hold some: their length was not synced.)
-//! - `low <= high` bound every length that the file has had since its length was last synced.
+//! - A sector that differs between the two images is either in `dirty` (the next sync will write it) or in `lost` (a failed sync marked it clean), never in both.
+//! - The bytes of `now` beyond its length are zero. The device image may hold data beyond its length, if the new length was not synced.
+//! - Every length that the file has had since its length was last synced is within `low..=high`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,9 +14,9 @@ use bytes::Bytes;
 use crate::log::disk::args::wide;
 use crate::log::disk::mem_disk::chance::{Rng, Survival};
 
-/// The unit that the device writes as one.
+/// The size of an atomic device write.
 pub(super) const SECTOR_BYTES: u64 = 512;
-/// The unit of the page cache and of space on the filesystem.
+/// The size of a page in the page cache and of a filesystem allocation block.
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
 const SECTORS_PER_BLOCK: u64 = BLOCK_BYTES / SECTOR_BYTES;
@@ -26,7 +24,7 @@ const SECTOR: usize = 512;
 
 type Sector = Arc<[u8; SECTOR]>;
 
-/// A file's bytes, in memory or on the device. Absent sectors are zeros.
+/// The contents of a file, in the page cache or on the device. Missing sectors read as zeros.
 #[derive(Clone, Debug, Default)]
 struct Image {
     len: u64,
@@ -45,7 +43,7 @@ impl Image {
         };
     }
 
-    /// Cuts the image to `len` bytes, and returns which sectors changed.
+    /// Truncates the image to `len` bytes and returns the sectors that changed.
     fn cut(&mut self, len: u64) -> BTreeSet<u64> {
         self.len = len;
         let mut changed: BTreeSet<u64> = self.sectors.split_off(&len.div_ceil(SECTOR_BYTES)).into_keys().collect();
@@ -70,7 +68,7 @@ impl Image {
     }
 }
 
-/// A set of blocks, as intervals.
+/// A set of blocks, stored as intervals.
 #[derive(Clone, Debug, Default)]
 struct Blocks(BTreeMap<u64, u64>);
 
@@ -120,11 +118,11 @@ pub(super) struct FileNode {
     blocks: Blocks,
     device_blocks: Blocks,
     cold: BTreeSet<u64>,
-    /// Handles that are open; a removed file lives as long as there is one.
+    /// The number of open handles. An unlinked file exists until its last handle is closed.
     pub(super) opens: u64,
 }
 
-/// A number below a sector's or a buffer's size.
+/// Converts a position within a sector or buffer to `usize`.
 fn small(n: u64) -> usize {
     usize::try_from(n).expect("a position within a buffer fits usize")
 }
@@ -138,18 +136,18 @@ impl FileNode {
         self.now.len
     }
 
-    /// What the file occupies on the filesystem.
+    /// Returns the number of bytes allocated to the file.
     pub(super) fn space_bytes(&self) -> u64 {
         self.blocks.count() * BLOCK_BYTES
     }
 
-    /// How much more space the file needs for `bytes`.
+    /// Returns the additional space that must be allocated to cover the range `bytes`.
     pub(super) fn missing_bytes(&self, bytes: Range<u64>) -> u64 {
         let blocks = blocks_of(bytes);
         ((blocks.end - blocks.start) - self.blocks.count_in(&blocks)) * BLOCK_BYTES
     }
 
-    /// How many of `len` bytes from `pos` can be written with `free` bytes on the filesystem.
+    /// Returns how many of the `len` bytes starting at `pos` can be written if the filesystem has `free` bytes left.
     pub(super) fn fitting(&self, pos: u64, len: usize, free: u64) -> usize {
         let mut left = free / BLOCK_BYTES;
         for block in blocks_of(pos..pos + wide(len)) {
@@ -167,7 +165,7 @@ impl FileNode {
         self.blocks.insert(blocks_of(bytes));
     }
 
-    /// Writes those sectors of `data` that `keep` chooses; the file's length follows the last one written.
+    /// Writes the sectors of `data` for which `keep` returns `true`. The file is extended to cover the last sector written.
     pub(super) fn write(&mut self, pos: u64, data: &[u8], rng: &mut Rng, mut keep: impl FnMut() -> bool) {
         let mut at = 0;
         while at < data.len() {
@@ -188,7 +186,7 @@ impl FileNode {
         self.bound_len();
     }
 
-    /// Marks a sector dirty. If it was already, the kernel may have written its older content back by now.
+    /// Marks a sector dirty. If it was already dirty, this may first write back its previous contents, as the kernel could have done.
     fn touch(&mut self, n: u64, rng: &mut Rng) {
         self.lost.remove(&n);
         if !self.dirty.insert(n) && rng.coin() {
@@ -201,7 +199,7 @@ impl FileNode {
         self.high = self.high.max(self.now.len);
     }
 
-    /// Reads up to the end of the file. What was read is warm.
+    /// Reads into `buf`, stopping at the end of the file, and marks the pages read as cached.
     pub(super) fn read(&mut self, pos: u64, buf: &mut [u8]) -> usize {
         let len = small(self.now.len.saturating_sub(pos).min(wide(buf.len())));
         self.copy_to(pos, &mut buf[..len]);
@@ -213,7 +211,7 @@ impl FileNode {
         len
     }
 
-    /// Reads what the device holds; of dirty sectors, what it will hold. Nothing gets warm.
+    /// Reads from the device image without marking any page as cached. Dirty sectors are read as if they had been written back.
     pub(super) fn read_device(&self, pos: u64, buf: &mut [u8]) -> usize {
         let len = small(self.now.len.saturating_sub(pos).min(wide(buf.len())));
         let mut at = 0;
@@ -228,7 +226,7 @@ impl FileNode {
         len
     }
 
-    /// A copy of bytes that are within the file.
+    /// Returns a copy of a byte range, which must be within the file.
     pub(super) fn copy(&self, pos: u64, len: usize) -> Bytes {
         let mut bytes = vec![0; len];
         self.copy_to(pos, &mut bytes);
@@ -251,7 +249,7 @@ impl FileNode {
 
     pub(super) fn set_len(&mut self, len: u64, rng: &mut Rng) {
         if len <= self.now.len {
-            // A later extension shows zeros here, which reach the device sector by sector, like any write.
+            // If the file is extended later, this range reads as zeros. The zeros reach the device sector by sector, like any other write.
             let mut gone = self.now.clone().cut(len);
             gone.extend(self.device.sectors.range(len.div_ceil(SECTOR_BYTES)..).map(|(&n, _)| n));
             for n in gone {
@@ -269,12 +267,12 @@ impl FileNode {
         bytes.is_empty() || self.cold.range(blocks_of(bytes)).next().is_none()
     }
 
-    /// Makes the whole file cold, without losing any bytes.
+    /// Marks all pages of the file as cold, without losing any data.
     pub(super) fn chill(&mut self) {
         self.cold = blocks_of(0..self.now.len).collect();
     }
 
-    /// Drops clean pages: what a failed sync did not write is gone now.
+    /// Evicts clean pages. Any data that a failed sync did not write is lost at this point.
     pub(super) fn evict(&mut self) {
         for block in blocks_of(0..self.now.len) {
             let sectors = block * SECTORS_PER_BLOCK..(block + 1) * SECTORS_PER_BLOCK;
@@ -298,7 +296,7 @@ impl FileNode {
         self.device_blocks = self.blocks.clone();
     }
 
-    /// Does what Linux does when the device fails: some sectors are written, and all count as clean.
+    /// Simulates a failed sync on Linux: only some dirty sectors are written, but all of them are marked clean.
     pub(super) fn fail_sync(&mut self, rng: &mut Rng) {
         let written = Survival::Some.survivors(rng, self.dirty.len());
         for (n, written) in std::mem::take(&mut self.dirty).into_iter().zip(written) {
@@ -310,13 +308,14 @@ impl FileNode {
         }
     }
 
-    /// The file as it may be found after a power cut, cold and with nothing unsynced.
+    /// Returns a possible state of the file after a power failure, with no cached pages and no unsynced data.
     pub(super) fn after_power_cut(&self, mercy: Survival, rng: &mut Rng) -> Self {
         let mut image = self.device.clone();
         let kept = mercy.survivors(rng, self.dirty.len());
         for (&n, _) in self.dirty.iter().zip(kept).filter(|&(_, kept)| kept) {
             image.copy_sector(n, &self.now);
         }
+
         let any = self.low + rng.below(self.high - self.low + 1);
         let len = match (mercy, rng.below(3)) {
             (Survival::Nothing, _) | (Survival::Some, 0) => self.device.len,
@@ -324,6 +323,7 @@ impl FileNode {
             (Survival::Some, _) => any,
         };
         image.cut(len);
+
         let mut blocks = if mercy.keeps(rng) { self.blocks.clone() } else { self.device_blocks.clone() };
         for &n in image.sectors.keys() {
             blocks.insert(n / SECTORS_PER_BLOCK..n / SECTORS_PER_BLOCK + 1);
@@ -341,13 +341,13 @@ impl FileNode {
         file
     }
 
-    /// Flips one bit on the device and in memory.
+    /// Flips one bit, both on the device and in the page cache.
     pub(super) fn flip_bit(&mut self, pos: u64, bit: u32) {
         self.now.flip_bit(pos, bit);
         self.device.flip_bit(pos, bit);
     }
 
-    /// Flips one bit on the device only: memory still has the old byte.
+    /// Flips one bit on the device only. The page cache keeps the original byte.
     pub(super) fn rot_bit(&mut self, pos: u64, bit: u32) {
         self.device.flip_bit(pos, bit);
     }

@@ -1,4 +1,4 @@
-//! [`Disk`] and [`DiskFile`] for a [`MemDisk`]. Each operation is checked, numbered and traced.
+//! Implements [`Disk`] and [`DiskFile`] for [`MemDisk`]. Each operation is validated, numbered and traced.
 
 use std::any::Any;
 use std::fmt;
@@ -15,12 +15,12 @@ use crate::log::disk::mem_disk::state::{DirNode, Node, NodeId, Power, State};
 use crate::log::disk::mem_disk::{Jobs, MemDisk, Op, Shared, lock, power_is_off};
 use crate::log::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
 
-/// The size that [`Disk::space`] reports of a disk without a capacity.
+/// The size that [`Disk::space`] reports for a disk without a capacity limit.
 const ENDLESS_BYTES: u64 = 1 << 50;
 const EIO: i32 = 5;
 
 impl State {
-    /// Counts a sync, and returns whether it is the one that fails. Later ones are refused.
+    /// Counts a sync and returns whether it is the one scheduled to fail. Returns an error if an earlier sync has failed.
     fn count_sync(&mut self) -> io::Result<bool> {
         if self.sync_failed {
             return Err(io::Error::other("an earlier sync of this disk has failed"));
@@ -296,7 +296,7 @@ impl DiskFile for MemFile {
         let end = end_of(pos, wide(len))?;
         self.disk.shared.look(Op::View, &[self.node, pos, wide(len)], |state| {
             let (file, _) = state.file_mut(self.node)?;
-            assert!(end <= file.len(), "a view of {pos}..{end} of a file with {} bytes", file.len());
+            assert!(end <= file.len(), "view {pos}..{end} is out of bounds for a file of {} bytes", file.len());
             Ok(file.copy(pos, len))
         })
     }
@@ -324,7 +324,7 @@ impl DiskFile for MemFile {
                 file.fail_sync(rng);
                 return Err(io::Error::from_raw_os_error(EIO));
             }
-            // A sync during which the power goes has written any subset, which is what the power cut leaves anyway.
+            // A sync interrupted by a power failure writes an arbitrary subset of sectors. The power failure already simulates that, so do nothing here.
             if !noop && !last {
                 file.sync();
             }

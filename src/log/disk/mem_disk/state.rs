@@ -1,9 +1,8 @@
-//! The state of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk): its files and names, and which of them a power cut
-//! leaves.
+//! The state of a [`MemDisk`](crate::log::disk::mem_disk::MemDisk): its files and directory entries, and which of them survive a power failure.
 //!
 //! # Invariants
-//! - A directory's durable names change only by a `sync_dir` that completes a [`NameChange`].
-//! - A rename is one change: after a power cut the file is at the old or at the new name, never at both or neither.
+//! - The durable entries of a directory change only when a `sync_dir` completes a [`NameChange`].
+//! - A rename is atomic: after a power failure, the file has either its old or its new name, never both or neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -13,14 +12,14 @@ use crate::log::disk::args::split;
 use crate::log::disk::mem_disk::chance::{Rng, Survival, Trace};
 use crate::log::disk::mem_disk::file::FileNode;
 
-/// A file's or directory's number.
+/// The ID of a file or directory, like an inode number.
 pub(super) type NodeId = u64;
-/// A name's place: its directory and the name.
+/// The location of a directory entry: the parent directory and the name.
 type Slot = (NodeId, String);
 
 const ROOT: NodeId = 0;
 
-/// A directory: its names as a process sees them, and as the device has them.
+/// A directory, with the entries visible to the process and the entries stored on the device.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DirNode {
     pub(super) now: BTreeMap<String, NodeId>,
@@ -33,7 +32,7 @@ pub(super) enum Node {
     Dir(DirNode),
 }
 
-/// A creation (no `from`), a removal (no `to`) or a rename that is not durable yet.
+/// A directory entry change that is not durable yet: a creation (no `from`), a removal (no `to`) or a rename.
 #[derive(Clone, Debug)]
 struct NameChange {
     node: NodeId,
@@ -41,7 +40,7 @@ struct NameChange {
     to: Option<Slot>,
     from_synced: bool,
     to_synced: bool,
-    /// A failed sync has marked it as durable: no later one makes it so.
+    /// Whether a failed sync has marked the change as clean, so that no later sync will write it.
     forgotten: bool,
 }
 
@@ -57,30 +56,30 @@ impl NameChange {
 
 type OnCut = Box<dyn FnOnce() + Send>;
 
-/// What a disk has done since it was made or restarted.
+/// The I/O counters of a disk since it was created or restarted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Operations that change state: the number of the next one.
+    /// The number of mutating operations so far, which is also the index of the next one.
     pub ops: u64,
-    /// Syncs of files and directories: the number of the next one.
+    /// The number of file and directory syncs so far, which is also the index of the next one.
     pub syncs: u64,
-    /// Syncs of directories alone.
+    /// The number of directory syncs.
     pub dir_syncs: u64,
-    /// Bytes written, by writes that succeeded.
+    /// The number of bytes written by successful writes.
     pub bytes_written: u64,
-    /// Bytes read with `DiskFile::read_at`.
+    /// The number of bytes read with `DiskFile::read_at` and `DiskFile::read_direct`.
     pub bytes_read: u64,
-    /// Syncs that failed.
+    /// The number of failed syncs.
     pub failed_syncs: u64,
 }
 
-/// Whether the disk answers.
+/// Whether the disk is operational, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Power {
     On,
     /// The power was cut. [`State::after_power_cut`] chooses what survives.
     Cut,
-    /// The process was killed. The next one finds all of the state.
+    /// The process was killed. The next process sees the complete state.
     Killed,
     /// The state has moved to the next process's disk.
     Gone,
@@ -96,24 +95,24 @@ pub(super) struct State {
     pub(super) power: Power,
     pub(super) cut_at: Option<u64>,
     pub(super) kill_at: Option<u64>,
-    /// The power is cut in a write to a file whose path ends with this.
+    /// A path suffix. The power is cut during the next write to a file that matches it.
     pub(super) cut_in_write: Option<String>,
-    /// The power is cut in the present operation.
+    /// Whether the power is cut during the current operation.
     pub(super) cuts_now: bool,
     pub(super) on_cut: Option<OnCut>,
     pub(super) fail_sync_at: Option<u64>,
-    /// A sync has failed: all later ones of this process are refused.
+    /// Whether a sync has failed. All later syncs by this process are rejected.
     pub(super) sync_failed: bool,
-    /// The device fails for good with the sync that fails.
+    /// Whether the device fails permanently when the scheduled sync fails.
     pub(super) dies: bool,
     pub(super) sync_is_noop: bool,
     pub(super) dir_sync_is_noop: bool,
-    /// A power cut takes all that was not synced.
+    /// Whether a power failure loses all unsynced data.
     pub(super) merciless: bool,
     pub(super) capacity_bytes: Option<u64>,
-    /// How many more removals of directories are refused.
+    /// The number of upcoming directory removals that will fail.
     pub(super) refused_removals: u64,
-    /// When all files were last written to.
+    /// The modification time reported for all files.
     pub(super) modified: Option<Timestamp>,
     pub(super) locks: BTreeSet<NodeId>,
 }
@@ -166,7 +165,7 @@ impl State {
     fn dir_mut(&mut self, id: NodeId) -> &mut DirNode {
         match self.nodes.get_mut(&id) {
             Some(Node::Dir(dir)) => dir,
-            _ => panic!("a slot's directory exists as long as the slot is named"),
+            _ => panic!("the parent directory of an entry must exist"),
         }
     }
 
@@ -179,7 +178,7 @@ impl State {
         self.dir_node(slot.0).ok()?.now.get(&slot.1).copied()
     }
 
-    /// The file or directory with this name.
+    /// Returns the ID of the file or directory at `path`.
     pub(super) fn find(&self, path: &str) -> io::Result<NodeId> {
         self.at(&self.slot(path)?).ok_or_else(|| ErrorKind::NotFound.into())
     }
@@ -196,7 +195,7 @@ impl State {
         }
     }
 
-    /// The file, with the generator that its changes draw from.
+    /// Returns a file together with the random number generator that its mutations need.
     pub(super) fn file_mut(&mut self, id: NodeId) -> io::Result<(&mut FileNode, &mut Rng)> {
         match self.nodes.get_mut(&id) {
             Some(Node::File(file)) => Ok((file, &mut self.rng)),
@@ -230,7 +229,7 @@ impl State {
         Ok(())
     }
 
-    /// Removes a file's or an empty directory's name.
+    /// Unlinks a file or an empty directory.
     pub(super) fn remove(&mut self, path: &str, want_dir: bool) -> io::Result<()> {
         let slot = self.slot(path)?;
         let id = self.at(&slot).ok_or(ErrorKind::NotFound)?;
@@ -257,8 +256,7 @@ impl State {
 
     // ---- durability -------------------------------------------------------------------------------------------------
 
-    /// Makes the names in `dir` durable. A rename between two directories waits for the sync of the other, too. A
-    /// name's earlier changes go with its later ones, since it stands for one file.
+    /// Makes the entries of `dir` durable. A rename between two directories becomes durable only when both are synced. When a change becomes durable, so do all earlier changes to the same name, because a name refers to only one file.
     pub(super) fn sync_dir(&mut self, dir: NodeId) {
         let mut done = vec![false; self.unsynced.len()];
         let mut taken: BTreeSet<Slot> = BTreeSet::new();
@@ -271,6 +269,7 @@ impl State {
                 taken.extend(slots().cloned());
             }
         }
+
         let all = std::mem::take(&mut self.unsynced);
         for (change, done) in all.into_iter().zip(done) {
             if done {
@@ -282,7 +281,7 @@ impl State {
         self.forget_unreachable();
     }
 
-    /// Applies a failed sync of a directory: its changes count as durable and are not.
+    /// Simulates a failed directory sync: the pending changes are marked clean without becoming durable.
     pub(super) fn fail_sync_dir(&mut self, dir: NodeId) {
         for change in self.unsynced.iter_mut().filter(|change| change.touches(dir)) {
             change.forgotten = true;
@@ -301,7 +300,7 @@ impl State {
         }
     }
 
-    /// Drops the nodes that no name or handle leads to.
+    /// Drops the nodes that are not reachable from any directory entry or open handle.
     fn forget_unreachable(&mut self) {
         let mut seen = BTreeSet::new();
         let mut queue = vec![ROOT];
@@ -317,8 +316,7 @@ impl State {
         self.nodes.retain(|id, node| seen.contains(id) || matches!(node, Node::File(file) if file.opens > 0));
     }
 
-    /// What a process may find after a power cut: everything synced, and any subset of the rest. Draws from this
-    /// state's generator, so that each call may find something else.
+    /// Returns a possible state after a power failure: all synced data and an arbitrary subset of the unsynced data. This advances the random number generator, so each call may return a different state.
     pub(super) fn after_power_cut(&mut self) -> Self {
         let drawn = Survival::draw(&mut self.rng);
         let mercy = if self.merciless { Survival::Nothing } else { drawn };
@@ -328,6 +326,7 @@ impl State {
             next.settle(change);
         }
         next.unsynced.clear();
+
         let State { nodes, rng, .. } = &mut next;
         for node in nodes.values_mut() {
             match node {
@@ -340,7 +339,7 @@ impl State {
         next
     }
 
-    /// Moves everything to the next process's disk. What was not synced is still unsynced.
+    /// Moves the whole state to the next process's disk. Unsynced data remains unsynced.
     pub(super) fn after_kill(&mut self) -> Self {
         let next = self.clone_for_restart();
         *self = Self { power: Power::Gone, trace: self.trace, counters: self.counters, ..Self::new(0) };
@@ -371,7 +370,7 @@ impl State {
 
     // ---- space ------------------------------------------------------------------------------------------------------
 
-    /// What the files that still have a name, or a handle, occupy.
+    /// Returns the space used by files that are still linked or open.
     pub(super) fn used_bytes(&self) -> u64 {
         let named: BTreeSet<NodeId> = self
             .nodes
@@ -388,7 +387,7 @@ impl State {
         files.sum()
     }
 
-    /// What may still be allocated.
+    /// Returns the number of bytes that can still be allocated.
     pub(super) fn free_bytes(&self) -> u64 {
         self.capacity_bytes.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used_bytes()))
     }

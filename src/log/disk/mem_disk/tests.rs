@@ -1,4 +1,4 @@
-//! The faults: each must be able to do its worst, and never more than that.
+//! Tests that each injected fault can produce its worst-case outcome, but nothing worse.
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, IoSlice};
@@ -25,7 +25,7 @@ fn content(disk: &MemDisk, path: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// A synced file of 8 sectors of ones, with a durable name.
+/// Creates a disk with one fully durable file of 8 sectors, in which every byte is 1.
 fn with_synced_file(seed: u64) -> (MemDisk, Arc<dyn DiskFile>) {
     let disk = MemDisk::inline().seeded(seed);
     let file = new(&disk, "a");
@@ -35,7 +35,7 @@ fn with_synced_file(seed: u64) -> (MemDisk, Arc<dyn DiskFile>) {
     (disk, file)
 }
 
-/// The outcomes of `run` over many seeds.
+/// Returns the distinct outcomes of `run` over many seeds.
 fn outcomes<T: Ord>(run: impl Fn(u64) -> T) -> BTreeSet<T> {
     (0..SEEDS).map(run).collect()
 }
@@ -58,7 +58,7 @@ fn any_subset_of_unsynced_sectors_survives_and_no_sector_is_mixed() {
         assert_eq!(bytes.len(), 4096);
         let sectors: Vec<u8> = bytes.chunks(512).map(|sector| sector[0]).collect();
         assert!(bytes.chunks(512).zip(&sectors).all(|(sector, first)| sector.iter().all(|byte| byte == first)));
-        assert_eq!((sectors[0], &sectors[4..]), (1, &[1; 4][..]), "what was not written does not change");
+        assert_eq!((sectors[0], &sectors[4..]), (1, &[1; 4][..]), "unwritten sectors must not change");
         sectors[1..4].to_vec()
     });
     assert_eq!(seen.len(), 8, "{seen:?}");
@@ -193,7 +193,7 @@ fn a_kill_keeps_everything_and_makes_nothing_durable() {
         assert_eq!(content(&next, "a").unwrap()[0], 2);
         assert!(content(&next, "b").is_some());
         assert!(disk.is_cut() && !next.is_cut());
-        assert!(file.sync().is_err() && disk.sync_dir("").is_err(), "the dead process can do nothing more");
+        assert!(file.sync().is_err() && disk.sync_dir("").is_err(), "syncs by the killed process must fail");
         let last = next.after_power_cut();
         (content(&last, "a").unwrap()[0], content(&last, "b").is_some())
     });
@@ -240,12 +240,12 @@ fn a_failed_sync_is_forgotten_and_the_bytes_go_with_the_cache() {
         disk.fail_sync_at(disk.counters().syncs);
         put(&*file, 0, &[2; 512]);
         assert!(file.sync().is_err());
-        assert!(file.sync().is_err(), "whatever the kernel would say");
-        assert_eq!(content(&disk, "a").unwrap()[0], 2, "the page cache still shows it");
+        assert!(file.sync().is_err(), "a retried sync must fail, even though the kernel would accept it");
+        assert_eq!(content(&disk, "a").unwrap()[0], 2, "the data is still in the page cache");
         let restarted = disk.crash_process();
         assert_eq!(content(&restarted, "a").unwrap()[0], 2);
         let file = restarted.open("a", Open::Existing).unwrap();
-        file.sync().expect("a new process is told nothing");
+        file.sync().expect("a new process does not see the earlier sync error");
         file.evict().unwrap();
         let evicted = content(&restarted, "a").unwrap()[0];
         assert_eq!(content(&restarted.after_power_cut(), "a").unwrap()[0], evicted);
@@ -263,7 +263,7 @@ fn a_failed_directory_sync_is_forgotten() {
         assert!(disk.sync_dir("").is_err());
         assert!(disk.sync_dir("").is_err());
         let disk = disk.crash_process();
-        disk.sync_dir("").expect("a new process is told nothing");
+        disk.sync_dir("").expect("a new process does not see the earlier sync error");
         content(&disk.after_power_cut(), "b").is_some()
     });
     assert_eq!(seen, BTreeSet::from([false, true]));
@@ -310,7 +310,7 @@ fn the_write_at_the_cut_is_torn_anywhere() {
         disk.cut_power_at(disk.ops());
         assert!(file.write_at(256, &[IoSlice::new(&[2; 1024])]).is_err());
         let bytes = content(&disk.after_power_cut(), "a").unwrap();
-        assert_eq!((bytes[255], bytes[1280]), (1, 1), "sectors keep what was not written");
+        assert_eq!((bytes[255], bytes[1280]), (1, 1), "bytes outside the write must not change");
         (bytes[256], bytes[512], bytes[1024])
     });
     assert_eq!(seen.len(), 8, "{seen:?}");
@@ -339,7 +339,7 @@ fn a_full_disk_says_so_and_allocated_space_is_kept() {
     put(&*a, 0, &vec![1; 32 << 10]);
     assert_eq!(a.write_at(32 << 10, &[IoSlice::new(b"x")]).unwrap_err().kind(), ErrorKind::StorageFull);
     a.set_len(4096).unwrap();
-    assert_eq!(disk.space().unwrap().free_bytes, 28 << 10, "cutting frees space");
+    assert_eq!(disk.space().unwrap().free_bytes, 28 << 10, "truncation frees space");
     disk.remove_file("b").unwrap();
     assert_eq!(disk.space().unwrap().free_bytes, 28 << 10, "an open file keeps its space");
     drop(b);
@@ -444,7 +444,7 @@ fn the_same_seed_gives_the_same_hash_and_anything_else_another() {
         assert_ne!(run(seed, b"abc"), run(seed, b"abd"));
         run(seed, b"abc")
     });
-    assert!(hashes.len() > 1, "the outcome of the cut is part of it");
+    assert!(hashes.len() > 1, "the hash must depend on the outcome of the power failure");
 }
 
 #[test]

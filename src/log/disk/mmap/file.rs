@@ -1,4 +1,4 @@
-//! A file of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk), as the log uses it.
+//! The [`DiskFile`] implementation of [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
 
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
@@ -15,7 +15,7 @@ use crate::log::disk::DiskFile;
 use crate::log::disk::args::{end_of, wide};
 use crate::log::disk::mmap::open_files::{SharedFile, Use, explain};
 
-/// The most buffers that the kernel takes in one call.
+/// The maximum number of buffers that the kernel accepts in one vectored write.
 const BUFFERS_AT_ONCE: usize = 1024;
 
 /// An open file of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
@@ -35,7 +35,7 @@ impl MmapFile {
     }
 }
 
-/// The range as positions within a map.
+/// Converts a file range to start and end positions within a memory map.
 fn in_memory(pos: u64, len: u64) -> io::Result<(usize, usize)> {
     let end = end_of(pos, len)?;
     match (usize::try_from(pos), usize::try_from(end)) {
@@ -44,7 +44,7 @@ fn in_memory(pos: u64, len: u64) -> io::Result<(usize, usize)> {
     }
 }
 
-/// Writes all of `bufs`, however many there are and however little the kernel takes at once.
+/// Writes all of `bufs`, handling short writes and the kernel's limit on buffers per call.
 fn write_all(file: &File, mut pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> {
     let (mut rest, mut skip) = (bufs, 0);
     while let Some(first) = rest.first() {
@@ -63,6 +63,7 @@ fn write_all(file: &File, mut pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> 
             Err(Errno::INTR) => continue,
             Err(error) => return Err(explain(error)),
         };
+
         pos += wide(written);
         while written > 0 {
             let here = written.min(rest[0].len() - skip);
@@ -105,7 +106,7 @@ impl DiskFile for MmapFile {
 
     fn read_direct(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
         match self.entry.read_direct(pos, buf) {
-            // The filesystem cannot do it: reads through the page cache, and drops the pages again.
+            // The filesystem does not support direct I/O. Read through the page cache, then evict the pages.
             Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
                 let read = self.read_at(pos, buf)?;
                 let file = self.entry.reader()?;

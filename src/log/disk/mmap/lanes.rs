@@ -1,7 +1,6 @@
-//! The disk's own threads: a queue and a pool for each [`Lane`].
+//! The disk's I/O threads: one queue and one thread pool for each [`Lane`].
 //!
-//! A pool starts with one thread, grows by one when a job finds no thread idle, up to its limit, and keeps what it has.
-//! A job wakes exactly one idle thread. A panic ends the job and not its thread; in a flush it ends the broker.
+//! A pool starts with one thread and adds another, up to its limit, whenever a job arrives and no thread is idle. It never shrinks. Each job wakes exactly one idle thread. A panic aborts the job but not its thread, except in the flush lane, where it stops the broker.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,15 +12,15 @@ use std::thread::{self, JoinHandle};
 use crate::log::disk::mmap::options::MmapOptions;
 use crate::log::disk::{Job, Lane};
 
-/// Threads that create files and allocate space.
+/// The maximum number of threads that create files and allocate space.
 const WRITE_THREADS: usize = 4;
 
-/// Takes a lock of this module, one of `std`, since a [`Condvar`] needs that. A thread takes no other lock under it.
+/// Locks a mutex, ignoring poisoning. This module uses `std` mutexes because [`Condvar`] requires them. No other lock is acquired while one of them is held.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The pools of all lanes. Dropping it runs what is queued, then ends the threads.
+/// The thread pools of all lanes. Dropping this runs the queued jobs and then stops the threads.
 #[derive(Debug)]
 pub(super) struct Lanes {
     flush: Pool,
@@ -39,7 +38,7 @@ struct Pool {
 
 #[derive(Default)]
 struct PoolShared {
-    /// Whether a panic in one of its jobs ends the broker.
+    /// Whether a panic in a job of this pool stops the broker.
     is_vital: bool,
     queue: Mutex<Queue>,
     wake: Condvar,
@@ -48,7 +47,7 @@ struct PoolShared {
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// Threads that wait for a job, and those that were woken for one and have not taken it yet.
+    /// The number of threads waiting for a job, including those that have been woken but have not taken a job yet.
     idle: usize,
     threads: usize,
     stop: bool,
@@ -104,7 +103,7 @@ impl Pool {
             let number = queue.threads;
             queue.threads += 1;
             drop(queue);
-            // If the system cannot start another thread, the others do the work.
+            // If the thread cannot be started, the existing threads will run the job.
             if self.spawn(number).is_err() {
                 lock(&self.shared.queue).threads -= 1;
             }
@@ -118,7 +117,7 @@ impl PoolShared {
         loop {
             if let Some(job) = queue.jobs.pop_front() {
                 drop(queue);
-                // A caller that waits for a read learns that it is gone. But nothing would sync what a flush has left.
+                // If a read panics, its caller sees that the job was dropped. A panicked flush is fatal, because nothing else would sync its data.
                 if catch_unwind(AssertUnwindSafe(job)).is_err() && self.is_vital {
                     crate::sync::broken("a flush");
                 }
@@ -140,7 +139,7 @@ impl Drop for Pool {
         self.shared.wake.notify_all();
         let threads = std::mem::take(&mut *lock(&self.threads));
         let own = thread::current().id();
-        // The last owner may be a job: its own thread cannot wait for itself, and ends when the job is done.
+        // A job may drop the last reference to the pool. Its thread cannot join itself, and exits when the job is done.
         for thread in threads.into_iter().filter(|thread| thread.thread().id() != own) {
             drop(thread.join());
         }

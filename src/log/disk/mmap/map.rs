@@ -1,4 +1,4 @@
-//! A read-only map of a file. This file holds the only `unsafe` of the crate.
+//! A read-only memory map of a file. This file contains the crate's only `unsafe` code.
 
 #![allow(unsafe_code)]
 
@@ -10,25 +10,21 @@ use bytes::Bytes;
 
 use crate::log::disk::args::wide;
 
-/// A read-only map of a file from its start. It may be longer than the file: the file grows into it.
+/// A read-only memory map that starts at the beginning of a file. It may be longer than the file, to leave space for the file to grow.
 #[derive(Clone, Debug)]
 pub(super) struct Map(Bytes);
 
-/// How many pages [`Map::resident`] asks for at once: 1 MiB.
+/// The number of pages (1 MiB) that [`Map::resident`] queries per system call.
 const PAGES_AT_ONCE: usize = 256;
 
 unsafe extern "C" {
-    /// mincore(2): sets one byte a page, its lowest bit says whether the page is in memory.
+    /// See mincore(2). Writes one byte per page, whose lowest bit is set if the page is resident.
     fn mincore(addr: *mut c_void, length: usize, vec: *mut u8) -> c_int;
 }
 
 impl Map {
     pub(super) fn new(file: &File, len: usize) -> io::Result<Self> {
-        // SAFETY: the map is read-only and shared. No other process writes to the data directory (it is locked), and
-        // inside this one, `DiskFile::view` is documented to cover only bytes that have been written and do not change
-        // while the view lives, so no slice that leaves this module shows bytes that change. Bytes past the file's end
-        // are mapped but never part of such a slice. The pages are not dereferenced by user code, by the same
-        // documentation, so a bad page is an error of the system call that reads it.
+        // SAFETY: the map is read-only and shared. The data directory is locked, so no other process writes to it. Within this process, the contract of `DiskFile::view` restricts views to bytes that are already written and do not change while the view exists, so no slice returned from this module is ever mutated. Bytes beyond the end of the file are mapped but never included in a slice. The same contract forbids dereferencing the pages in user space, so a bad page only fails the system call that reads it.
         let map = unsafe { memmap2::MmapOptions::new().len(len).map(file) }?;
         Ok(Self(Bytes::from_owner(map)))
     }
@@ -41,17 +37,15 @@ impl Map {
         self.0.slice(start..end)
     }
 
-    /// Whether all pages of `start..end`, which lie within the map, are in memory.
+    /// Returns whether all pages of `start..end` are in the page cache. The range must be within the map.
     pub(super) fn resident(&self, start: usize, end: usize) -> io::Result<bool> {
-        assert!(start <= end && end <= self.len(), "a range within the map");
+        assert!(start <= end && end <= self.len(), "the range must be within the map");
         let page = rustix::param::page_size();
         let mut at = start / page * page;
         while at < end {
             let len = (end - at).min(PAGES_AT_ONCE * page);
             let mut pages = [0_u8; PAGES_AT_ONCE];
-            // SAFETY: `at` is page-aligned and `at..at+len` lies within a live map (asserted above; `self` keeps it).
-            // `pages` has a byte for each page of it, since `len` is at most `PAGES_AT_ONCE` pages. mincore writes to
-            // nothing else and reads no page.
+            // SAFETY: `at` is page-aligned and `at..at+len` is within the map (asserted above), which `self` keeps alive. `pages` has one byte for each page in the range, because `len` is at most `PAGES_AT_ONCE` pages. mincore writes only to `pages` and does not read the mapped pages.
             let code = unsafe { mincore(self.0.as_ptr().add(at).cast_mut().cast(), len, pages.as_mut_ptr()) };
             if code != 0 {
                 return Err(io::Error::last_os_error());
@@ -64,10 +58,9 @@ impl Map {
         Ok(true)
     }
 
-    /// Takes the map's pages out of this process's page table, so that the kernel may drop them from memory.
+    /// Removes the map's pages from this process's page table, so that the kernel can evict them from the page cache.
     pub(super) fn release_pages(&self) -> io::Result<()> {
-        // SAFETY: the range is exactly one live map (`self` keeps it) of a file, shared and read-only. For such a map
-        // the advice only unlinks page-table entries; a view still shows the same bytes of the file afterwards.
+        // SAFETY: the range is exactly one shared, read-only file mapping, which `self` keeps alive. For such a mapping, `MADV_DONTNEED` only removes page table entries, so existing views still see the same file contents.
         let advised = unsafe {
             rustix::mm::madvise(self.0.as_ptr().cast_mut().cast(), self.len(), rustix::mm::Advice::LinuxDontNeed)
         };
@@ -75,7 +68,7 @@ impl Map {
     }
 }
 
-/// The smallest length of a map that holds `end` and the whole file, in steps.
+/// Returns the smallest multiple of `step` that covers both `end` and the whole file.
 pub(super) fn map_len(end: usize, file_bytes: u64, step: usize) -> io::Result<usize> {
     let wanted = usize::try_from(file_bytes.max(wide(end))).map_err(|_| ErrorKind::InvalidInput)?;
     wanted.checked_next_multiple_of(step).ok_or_else(|| ErrorKind::InvalidInput.into())

@@ -1,5 +1,4 @@
-//! The open files of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk): each has a descriptor and a map, opened when
-//! needed, closed when too many.
+//! The open files of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk). Each file's descriptor and memory map are opened on demand and closed when their cache is over its limit.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
@@ -17,19 +16,18 @@ use crate::log::disk::mmap::map::{Map, map_len};
 use crate::log::disk::mmap::options::files_max;
 use crate::sync::{Mutex, order};
 
-/// The alignment of reads past the page cache: at least any device's block.
+/// The alignment of direct I/O reads, which must be at least the block size of any device.
 const DIRECT_ALIGN: usize = 4096;
-/// How many candidates one admission to a [`Cache`] looks at, so that thousands of files that must stay open do not
-/// slow it down.
+/// The maximum number of eviction candidates examined per [`Cache`] insertion. This keeps insertions fast when thousands of files must stay open.
 const LOOKS_AT_ONCE: usize = 64;
-/// So many files may always be open. Above that and [`files_max`], the oldest are synced and closed.
+/// The number of open files that is always allowed. When the count exceeds both this and [`files_max`], the oldest files are synced and closed.
 const UNSYNCED_FILES: usize = 64;
 
-/// What the disk and its open files have in common.
+/// The state shared between the disk and its open files.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) root: PathBuf,
-    /// The device and the inode of the root.
+    /// The device and inode numbers of the root directory.
     pub(super) root_id: (u64, u64),
     pub(super) map_step_bytes: usize,
     pub(super) names: Mutex<Names, order::DiskNames>,
@@ -38,31 +36,31 @@ pub(super) struct Shared {
     pub(super) sync_failed: AtomicBool,
 }
 
-/// The open files by path. Lock order: this, then an entry's `place`. No thread waits for this under an entry's `open`.
+/// The open files, indexed by path. Lock order: acquire this lock before a file's `place` lock, and never while holding a file's `open` lock.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     entries: BTreeMap<String, Weak<SharedFile>>,
     prune_at: usize,
 }
 
-/// One file, shared by all its handles.
+/// The state of one file, shared by all its handles.
 #[derive(Debug)]
 pub(super) struct SharedFile {
     shared: Arc<Shared>,
-    /// Device and inode: a file opened again by name must be this one.
+    /// The device and inode numbers, used to verify that reopening the path yields the same file.
     identity: (u64, u64),
     place: Mutex<FileName>,
     pub(super) open: Mutex<OpenState>,
-    /// Whether its descriptor stays open.
+    /// Whether the descriptor must never be closed.
     pub(super) is_kept: AtomicBool,
-    /// Whether its descriptor is closed when idle, however few are open.
+    /// Whether the descriptor is closed when idle, even if the cache is below its limit.
     pub(super) is_sealed: AtomicBool,
     file_used: AtomicBool,
     map_used: AtomicBool,
-    /// Counts changes, when they begin and when they end. The descriptor stays open while this is not `synced`.
+    /// A counter that is incremented at the start and at the end of each modification. The descriptor stays open while this differs from `synced`.
     written: AtomicU64,
     synced: AtomicU64,
-    /// Held by the one thread that syncs the file.
+    /// Ensures that only one thread syncs the file at a time.
     syncing: Mutex<()>,
 }
 
@@ -72,7 +70,7 @@ struct FileName {
     removed: bool,
 }
 
-/// Under this lock no thread waits for a path's lock or a system call that may block, so that views are quick.
+/// The current descriptor and map of a file. To keep views fast, a thread that holds this lock never waits for a path lock or makes a blocking system call.
 #[derive(Debug)]
 pub(super) struct OpenState {
     file: Option<Descriptor>,
@@ -85,11 +83,11 @@ impl OpenState {
     }
 }
 
-/// What a descriptor is wanted for.
+/// The kind of access that a descriptor is needed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
     Read,
-    /// Space: no bytes are written, which the kernel could fail to write back later.
+    /// Preallocation. It writes no data, so it cannot cause a later writeback error.
     Allocate,
     Change,
 }
@@ -100,7 +98,7 @@ struct Descriptor {
     writable: bool,
 }
 
-/// Entries that hold a descriptor (or a map), oldest first. Those used since the last look get a second chance.
+/// A second-chance cache of the files that hold a descriptor (or a map), oldest first. A file that was used since it was last examined is requeued instead of evicted.
 #[derive(Debug)]
 pub(super) struct Cache {
     limit: usize,
@@ -112,7 +110,7 @@ impl Cache {
         Self { limit, queue: Mutex::default() }
     }
 
-    /// Adds an entry, and closes old ones while there are too many. `close` returns whether it could close the entry.
+    /// Adds an entry and evicts old entries while the cache is over its limit. `close` returns whether it was able to close an entry.
     pub(super) fn admit(&self, entry: &Arc<SharedFile>, close: fn(&SharedFile) -> bool) {
         let mut queue = self.queue.lock();
         queue.push_back(Arc::downgrade(entry));
@@ -127,14 +125,14 @@ impl Cache {
         }
     }
 
-    /// Takes out the oldest entries while there are far too many, even if they have to stay open.
+    /// Removes and returns the oldest entries that exceed the hard limit, including entries that cannot be closed yet.
     fn surplus(&self) -> Vec<Weak<SharedFile>> {
         let mut queue = self.queue.lock();
         let surplus = queue.len().saturating_sub(files_max(self.limit).max(UNSYNCED_FILES));
         queue.drain(..surplus.min(LOOKS_AT_ONCE)).collect()
     }
 
-    /// Closes all files that need not stay open, even if used lately. Returns whether there were any.
+    /// Closes every descriptor that can be closed safely, even if it was used recently. Returns whether any entry was removed.
     pub(super) fn close_synced(&self) -> bool {
         let mut queue = self.queue.lock();
         let before = queue.len();
@@ -142,7 +140,7 @@ impl Cache {
         queue.len() < before
     }
 
-    /// Closes the sealed files that were not used since the last look.
+    /// Closes the descriptors of sealed files that have not been used since the previous check.
     pub(super) fn close_sealed(&self) {
         let stays = |entry: Arc<SharedFile>| !(entry.is_sealed.load(Ordering::Relaxed) && entry.close_idle_file());
         self.queue.lock().retain(|entry| entry.upgrade().is_some_and(stays));
@@ -153,7 +151,7 @@ impl Cache {
     }
 }
 
-/// Reports a full quota as a full disk: callers treat both alike.
+/// Maps a quota error to `StorageFull`, because callers handle both the same way.
 pub(super) fn explain(error: impl Into<io::Error>) -> io::Error {
     let error = error.into();
     if error.kind() == ErrorKind::QuotaExceeded { io::Error::new(ErrorKind::StorageFull, error) } else { error }
@@ -164,16 +162,15 @@ impl Shared {
         self.root.join(path)
     }
 
-    /// Runs a sync, unless one has failed before.
+    /// Runs `sync`, or fails immediately if an earlier sync on this disk has failed.
     pub(super) fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check_none_failed()?;
         sync().inspect_err(|_| self.sync_failed.store(true, Ordering::Release))?;
-        // Several threads may sync a directory, each by its own descriptor. The kernel reports an error to none that
-        // was opened after it had reported it to another.
+        // Check again, because several threads may sync the same directory through different descriptors. Once the kernel has reported an error to one descriptor, it does not report it to descriptors opened later.
         self.check_none_failed()
     }
 
-    /// Runs `open`, which needs a descriptor. If there is none left, closes those of synced files and tries again.
+    /// Runs `open`. If the process is out of file descriptors, closes the descriptors of synced files and retries.
     pub(super) fn with_descriptors<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         let has_none = |error: &io::Error| matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
         loop {
@@ -207,7 +204,7 @@ impl Names {
         }
     }
 
-    /// Takes out the file at this path, or those in the directory at this path, each with the rest of its path.
+    /// Removes and returns the file at `path`, or all files under the directory at `path`. Each file is returned with the part of its path that follows `path`.
     pub(super) fn take(&mut self, path: &str) -> Vec<(String, Weak<SharedFile>)> {
         let inside = format!("{path}/");
         let below = self.entries.range(inside.clone()..).map(|(key, _)| key).take_while(|key| key.starts_with(&inside));
@@ -216,7 +213,7 @@ impl Names {
         entries.map(|(key, entry)| (key[path.len()..].to_owned(), entry)).collect()
     }
 
-    /// Takes out what [`Self::take`] does, as removed files: another file may get the same inode at once.
+    /// Like [`Self::take`], but also marks the files as deleted, because a new file may reuse the same inode immediately.
     pub(super) fn forget(&mut self, path: &str) -> Vec<(String, Weak<SharedFile>)> {
         let taken = self.take(path);
         for entry in taken.iter().filter_map(|(_, entry)| entry.upgrade()) {
@@ -225,7 +222,7 @@ impl Names {
         taken
     }
 
-    /// Puts back what [`Self::forget`] took out, after a removal that failed.
+    /// Undoes [`Self::forget`] after a failed removal.
     pub(super) fn restore(&mut self, path: &str, taken: Vec<(String, Weak<SharedFile>)>) {
         for (rest, weak) in taken {
             if let Some(entry) = weak.upgrade() {
@@ -266,14 +263,12 @@ impl SharedFile {
         path.clone_into(&mut self.place.lock().path);
     }
 
-    /// Makes room for this descriptor. If thousands of new partitions have unsynced bytes each, the oldest files are
-    /// synced here, and the thread that opens one more waits for that.
+    /// Adds this file's descriptor to the cache, evicting others as needed. If too many files have unsynced data, for example after thousands of partitions were created, the calling thread blocks while it syncs the oldest ones.
     pub(super) fn admit_file(self: &Arc<Self>) {
         let files = &self.shared.files;
         files.admit(self, Self::close_idle_file);
         for oldest in files.surplus() {
-            // Another thread writes to or syncs a file in use: this one does not wait for that. The disk remembers a
-            // sync that fails here, and fails all others.
+            // Skip files that another thread is writing or syncing, rather than wait for them. A sync error can be ignored here, because the disk records it and fails all later syncs.
             let must_stay = |entry: Arc<Self>| {
                 let is_busy = || entry.is_kept.load(Ordering::Relaxed) || entry.is_in_use();
                 !entry.close_synced() && (is_busy() || entry.sync().is_err() || !entry.close_synced())
@@ -293,13 +288,12 @@ impl SharedFile {
         is_synced
     }
 
-    /// Whether the descriptor can be closed. A change under way holds it, and is counted once more before it lets go: a
-    /// sync that ends meanwhile has not covered it.
+    /// Returns whether the descriptor can be closed. An in-progress modification holds a reference to the descriptor and increments `written` again before releasing it, so a concurrent sync is not considered to cover that modification.
     fn is_synced(&self, open: &OpenState) -> bool {
         if self.is_kept.load(Ordering::Relaxed) || open.is_in_use() {
             return false;
         }
-        // A change is counted before it lets go of the descriptor.
+        // A writer increments `written` before it releases the descriptor. The fence makes that increment visible here.
         fence(Ordering::Acquire);
         self.written.load(Ordering::Acquire) == self.synced.load(Ordering::Acquire)
     }
@@ -312,19 +306,18 @@ impl SharedFile {
         self.sync_by(File::sync_data)
     }
 
-    /// Syncs, one thread at a time until a failure is noted: of the threads that sync by one descriptor, the kernel
-    /// reports a lost page to one, and `Ok` to the others.
+    /// Syncs the file using `sync`. Syncs are serialized, and a failure is recorded before the next sync starts. Otherwise, if several threads synced the same descriptor, the kernel would report a writeback error to only one of them and return `Ok` to the others.
     pub(super) fn sync_by(self: &Arc<Self>, sync: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
         let file = self.reader()?;
         let _alone = self.syncing.lock();
-        // Before the sync begins: it may not cover what is written while it runs.
+        // Read the counter before syncing, because the sync may not cover concurrent writes.
         let written = self.written.load(Ordering::Acquire);
         self.shared.sync(|| sync(&file))?;
         self.synced.fetch_max(written, Ordering::AcqRel);
         Ok(())
     }
 
-    /// Closes the descriptor unless something is unsynced or it was used lately.
+    /// Closes the descriptor unless the file has unsynced writes or was used recently. Returns whether it was closed.
     pub(super) fn close_idle_file(&self) -> bool {
         let mut open = self.open.lock();
         if !self.is_synced(&open) || self.file_used.swap(false, Ordering::Relaxed) {
@@ -334,7 +327,7 @@ impl SharedFile {
         true
     }
 
-    /// Drops the map unless it was used lately. Views keep it alive.
+    /// Drops the map unless it was used recently. Existing views keep the underlying mapping alive.
     fn close_idle_map(&self) -> bool {
         let mut open = self.open.lock();
         if self.map_used.swap(false, Ordering::Relaxed) {
@@ -344,12 +337,12 @@ impl SharedFile {
         true
     }
 
-    /// The descriptor for reading and syncing.
+    /// Returns a descriptor for reading and syncing.
     pub(super) fn reader(self: &Arc<Self>) -> io::Result<Arc<File>> {
         self.descriptor(Use::Read)
     }
 
-    /// Runs a change of the file, which counts as unsynced from before the change until a sync that begins after it.
+    /// Runs a modification of the file. The file counts as unsynced from before the modification until the end of a sync that starts after it.
     pub(super) fn change<T>(self: &Arc<Self>, act: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
         let file = self.descriptor(Use::Change)?;
         let result = act(&file);
@@ -361,15 +354,17 @@ impl SharedFile {
         if let Some(file) = self.current(&self.open.lock(), wanted) {
             return Ok(file);
         }
+
         let writable = wanted != Use::Read;
         let file = self.shared.with_descriptors(|| self.open_again(writable))?;
         let fresh = Descriptor { file: Arc::new(file), writable };
+
         let mut open = self.open.lock();
         if let Some(file) = self.current(&open, wanted) {
             return Ok(file);
         }
         let is_new = open.file.replace(fresh).is_none();
-        let file = self.current(&open, wanted).expect("it was just opened for this");
+        let file = self.current(&open, wanted).expect("the descriptor was just opened with this access");
         drop(open);
         if is_new {
             self.admit_file();
@@ -377,7 +372,7 @@ impl SharedFile {
         Ok(file)
     }
 
-    /// The open descriptor, if it will do. Counts a change under the lock, so that the descriptor stays open.
+    /// Returns the open descriptor if it allows the `wanted` access. A modification is counted while the lock is held, so that the descriptor cannot be closed.
     fn current(&self, open: &OpenState, wanted: Use) -> Option<Arc<File>> {
         let descriptor = open.file.as_ref().filter(|descriptor| descriptor.writable || wanted == Use::Read)?;
         self.file_used.store(true, Ordering::Relaxed);
@@ -402,16 +397,18 @@ impl SharedFile {
         if (stat.dev(), stat.ino()) == self.identity { Ok(file) } else { Err(ErrorKind::NotFound.into()) }
     }
 
-    /// Reads past the page cache.
+    /// Reads with `O_DIRECT`, bypassing the page cache.
     pub(super) fn read_direct(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
-        let direct = i32::try_from(OFlags::DIRECT.bits()).expect("a flag of the system's");
+        let direct = i32::try_from(OFlags::DIRECT.bits()).expect("O_DIRECT fits in i32");
         let file = self.shared.with_descriptors(|| self.open_by(OpenOptions::new().read(true).custom_flags(direct)))?;
-        // Position, length and memory must all be multiples of the device's blocks.
+
+        // Direct I/O requires the position, length and buffer address to be aligned to the device block size.
         let skip = usize::try_from(pos % wide(DIRECT_ALIGN)).expect("less than a block");
         let wanted = (skip + buf.len()).next_multiple_of(DIRECT_ALIGN);
         let mut memory = vec![0; wanted + DIRECT_ALIGN];
         let aligned = memory.as_ptr().align_offset(DIRECT_ALIGN);
         let memory = &mut memory[aligned..][..wanted];
+
         let (from, mut read) = (pos - wide(skip), 0);
         while read < wanted {
             match file.read_at(&mut memory[read..], from + wide(read)) {
@@ -421,23 +418,26 @@ impl SharedFile {
                 Err(error) => return Err(error),
             }
             if !read.is_multiple_of(DIRECT_ALIGN) {
-                // The file's end.
+                // An unaligned short read means end of file.
                 break;
             }
         }
+
         let there = read.saturating_sub(skip).min(buf.len());
         buf[..there].copy_from_slice(&memory[skip..][..there]);
         Ok(there)
     }
 
-    /// A map that holds everything below `end`.
+    /// Returns a memory map that covers the file up to `end`.
     pub(super) fn map(self: &Arc<Self>, end: usize) -> io::Result<Map> {
         if let Some(map) = self.current_map(&self.open.lock(), end) {
             return Ok(map.clone());
         }
+
         let file = self.reader()?;
         let map =
             Map::new(&file, map_len(end, file.metadata()?.len(), self.shared.map_step_bytes)?).map_err(explain)?;
+
         let mut open = self.open.lock();
         if let Some(other) = self.current_map(&open, end) {
             return Ok(other.clone());

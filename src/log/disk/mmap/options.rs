@@ -1,26 +1,25 @@
-//! The limits of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk): threads, descriptors and maps.
+//! The limits on threads, file descriptors and memory maps of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
 
 use rustix::process::Resource;
 
 /// The limits of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MmapOptions {
-    /// Threads that sync; at least one.
+    /// The maximum number of threads for syncs. At least one is always started.
     pub flush_threads: usize,
-    /// Threads that read cold data; at least one.
+    /// The maximum number of threads for reading cold data. At least one is always started.
     pub read_threads: usize,
-    /// Threads for background work; at least one.
+    /// The maximum number of threads for background work. At least one is always started.
     pub background_threads: usize,
-    /// Descriptors kept open, besides those of files with unsynced writes.
+    /// The number of descriptors to keep open, not counting files with unsynced writes.
     pub open_files: usize,
-    /// Maps kept for later views. Those that views still use come on top; the kernel's own limit is 65,530
-    /// (`vm.max_map_count`).
+    /// The number of memory maps to cache for future views, not counting evicted maps that views still use. The kernel's limit is 65,530 (`vm.max_map_count`).
     pub maps: usize,
-    /// A map's length is a multiple of this, so that a growing file needs a new one only that often.
+    /// The granularity of map lengths. A growing file is remapped only once per this many bytes.
     pub map_step_bytes: usize,
 }
 
-/// How many log files are open at most, given [`MmapOptions::open_files`]: those with unsynced writes come on top.
+/// Returns the maximum number of open log files: [`MmapOptions::open_files`] plus an allowance for files with unsynced writes.
 #[must_use]
 pub fn files_max(open_files: usize) -> usize {
     const UNSYNCED_MORE: usize = 4096;

@@ -1,4 +1,4 @@
-//! What only the real disk does: descriptors, maps, threads and the kernel's page cache.
+//! Tests behavior specific to the production disk: descriptors, memory maps, threads and the kernel page cache.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -39,14 +39,14 @@ fn get(file: &dyn DiskFile, pos: u64, len: usize) -> Vec<u8> {
     buf
 }
 
-/// How many descriptors of this process are open on files in `dir`.
+/// Returns the number of descriptors that this process has open for files in `dir`.
 fn descriptors(dir: &Path) -> usize {
     let dir = dir.canonicalize().unwrap();
     let links = fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| fs::read_link(fd.unwrap().path()).ok());
     links.filter(|link| link.starts_with(&dir)).count()
 }
 
-/// How many maps of files in `dir` this process has.
+/// Returns the number of memory maps that this process has for files in `dir`.
 fn maps(dir: &Path) -> usize {
     let dir = dir.canonicalize().unwrap();
     let all = fs::read_to_string("/proc/self/maps").unwrap();
@@ -126,7 +126,7 @@ fn a_file_that_is_kept_open_stays_open() {
     assert_eq!(get(&*files[1], 0, 9), b"file 1");
 }
 
-/// The limit is one of the process, so this test runs itself in a child process.
+/// The descriptor limit applies to the whole process, so this test reruns itself in a child process.
 #[test]
 fn files_that_rest_make_room_when_there_is_no_descriptor_left() {
     const CHILD: &str = "OTTLA_TEST_FEW_DESCRIPTORS";
@@ -202,9 +202,9 @@ fn logs_that_rest_hold_no_descriptors() {
     let logs: Vec<Log> = (0..LOGS).map(|partition| log(&disk, &journal, partition)).collect();
     few("opened");
     logs.iter().for_each(|log| log.reserve(1000).unwrap());
-    few("with space for what comes");
+    few("after reserving space");
     logs.iter().for_each(|log| append_and_flush(log, 1));
-    few("written to");
+    few("after writing");
     assert!(logs.iter().all(|log| log.summaries(RaftIndex(0)..RaftIndex(2), 9).unwrap().len() == 2));
 }
 
@@ -219,7 +219,7 @@ fn a_flush_needs_no_file_that_was_truncated_since_it_was_planned() {
     let plan = log.begin_flush().unwrap();
     let of_log = crate::log::directory(log.id());
     let path = format!("{of_log}/{}", disk.list(&of_log).unwrap()[0].name);
-    // As with too many unsynced files: this one is synced, and its descriptor closed.
+    // Simulate the handling of too many unsynced files: sync this file and get its descriptor closed.
     disk.open(&path, Open::Existing).unwrap().sync().unwrap();
     (0..3).for_each(|i| drop(disk.open(&format!("f{i}"), Open::New).unwrap()));
     assert_eq!(descriptors(&dir.path().join(&of_log)), 0);
@@ -227,7 +227,7 @@ fn a_flush_needs_no_file_that_was_truncated_since_it_was_planned() {
     while dir.path().join(&path).exists() {
         thread::yield_now();
     }
-    plan.run().expect("nothing has failed");
+    plan.run().expect("the flush must not fail on a truncated file");
     log.end_flush(plan).unwrap();
     append_and_flush(&log, 0);
 }
@@ -255,7 +255,7 @@ fn views_are_slices_of_one_map() {
     assert_eq!(one.as_ptr() as usize + 2, two.as_ptr() as usize);
     put(&*file, 1 << 20, &[1; 1 << 20]);
     drop(file.view(1 << 20, 1 << 20).unwrap());
-    assert_eq!(maps(dir.path()), 1, "the file grows into its map");
+    assert_eq!(maps(dir.path()), 1, "the existing map must cover the grown file");
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn a_file_closed_behind_its_handle_is_found_at_its_new_name_and_never_confused()
     for _ in 0..3 {
         drop(disk.open("f2", Open::ReadOnly).unwrap());
     }
-    assert_eq!(descriptors(dir.path()), 0, "all handles have lost their descriptors");
+    assert_eq!(descriptors(dir.path()), 0, "all descriptors must be closed");
     assert_eq!(get(&*files[0], 0, 9), b"file 0");
     for removed in &files[1..] {
         assert_eq!(removed.len().unwrap_err().kind(), ErrorKind::NotFound);
@@ -296,7 +296,7 @@ fn allocated_space_is_taken_at_once_and_given_back_by_set_len() {
 #[test]
 fn evicted_pages_are_cold_until_they_are_read() {
     let (dir, disk) = disk(MmapOptions::default());
-    // A tmpfs has no device: its pages are always in memory.
+    // A tmpfs has no backing device, so its pages are always resident.
     let in_memory = rustix::fs::statfs(dir.path()).unwrap().f_type == 0x0102_1994;
     let file = disk.open("a", Open::New).unwrap();
     put(&*file, 0, &vec![7; 3 << 20]);
@@ -349,11 +349,11 @@ fn after_a_failed_sync_every_sync_fails() {
     assert!(file.sync().is_err());
     assert!(disk.sync_dir("").is_err());
     let (before, after) = (&disk.list("").unwrap()[0].name, "what happened");
-    disk.rename_after_failure(before, after).expect("to say so is not refused");
+    disk.rename_after_failure(before, after).expect("recording the failure must still succeed");
     assert_eq!(disk.list("").unwrap()[0].name, after);
 }
 
-/// The kernel reports a lost page to only one of two threads that sync by the same descriptor.
+/// When two threads sync the same descriptor, the kernel reports a writeback error to only one of them.
 #[test]
 fn of_two_threads_that_sync_one_file_neither_is_told_that_a_failed_sync_was_none() {
     let (_dir, disk) = disk(MmapOptions::default());
@@ -372,7 +372,7 @@ fn of_two_threads_that_sync_one_file_neither_is_told_that_a_failed_sync_was_none
             Err(std::io::Error::from_raw_os_error(5))
         });
         assert!(first.is_err());
-        assert!(second.unwrap().join().unwrap().is_err(), "what was lost counts as synced");
+        assert!(second.unwrap().join().unwrap().is_err(), "lost data was reported as synced");
     });
 }
 
