@@ -1,35 +1,33 @@
-//! Record batches, format version 2 (KIP-98): the header, its checks, and what a client's batch must be.
+//! Record batches in format version 2 (KIP-98): the batch header, its CRC, and the validation of client batches.
 //!
-//! A batch is a 61-byte header and the records behind it. Base offset, length, leader epoch and magic lie outside the
-//! CRC-32C, so that a broker may stamp the first and the third in place. The CRC covers all bytes from `attributes` on.
+//! A batch consists of a 61-byte header followed by the records. The CRC-32C covers all bytes from `attributes` onward. It does not cover the base offset, length, leader epoch or magic, so a broker can set the base offset and leader epoch in place.
 //!
-//! Consumers would get stuck at a batch whose CRC is right, but whose counts, offsets or lengths are wrong, or whose
-//! records do not unpack. [`check_client_header`] and [`super::record_check`] refuse it.
+//! Consumers would get stuck on a batch that has a valid CRC but wrong counts, offsets or lengths, or whose records cannot be decompressed. [`check_client_header`] and [`super::record_check`] reject such batches.
 
 use bytes::Bytes;
 
 use super::compression::Compression;
 
-/// Bytes of a batch's header.
+/// The size of a batch header.
 pub const HEADER_BYTES: usize = 61;
 
-/// Bytes in front of what `batch_length` counts: base offset and the length itself.
+/// The size of the fields that `batch_length` does not count: the base offset and the length field itself.
 pub const LENGTH_OVERHEAD: usize = 12;
 
-/// The largest batch that is taken: brokers cannot send each other larger ones.
+/// The maximum accepted batch size. Larger batches cannot be replicated between brokers.
 pub const BATCH_BYTES_MAX: u32 = 127 << 20;
 
-/// The magic of the one batch format that is written and stored.
+/// The magic byte of the only batch format that Ottla writes and stores.
 pub const MAGIC: i8 = 2;
 
-/// The first byte that the CRC covers (`attributes`).
+/// The position of the first byte that the CRC covers (`attributes`).
 const CRC_FROM: usize = 21;
 const CRC_AT: usize = 17;
 const MAGIC_AT: usize = 16;
 
-/// The least that `batch_length` may say for a version 2 batch.
+/// The minimum `batch_length` of a version 2 batch.
 const LENGTH_MIN: i32 = 49;
-/// The least that it may say for a batch of any version (the overhead of a version 0 message).
+/// The minimum `batch_length` in any format version, which is the overhead of a version 0 message.
 const LENGTH_MIN_EVER: i32 = 14;
 
 const COMPRESSION_MASK: i16 = 0x07;
@@ -39,138 +37,138 @@ const CONTROL_BIT: i16 = 0x20;
 
 const _: () = assert!(HEADER_BYTES == LENGTH_OVERHEAD + LENGTH_MIN.unsigned_abs() as usize);
 
-/// Why bytes are not a batch, or not one that a client may write.
+/// The reason why a record batch is malformed or may not be written by a client.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// There is no whole batch (Kafka: `INVALID_RECORD`).
+    /// The input does not contain a complete batch (Kafka: `INVALID_RECORD`).
     #[error("there is no complete record batch")]
     Missing,
-    /// The length is less than the header alone takes (Kafka: `CORRUPT_MESSAGE`).
-    #[error("the batch says it is {0} bytes long, which is less than its header")]
+    /// The length field is too small for a batch header (Kafka: `CORRUPT_MESSAGE`).
+    #[error("batch length {0} is smaller than the batch header")]
     Length(i32),
     /// A message set in a format from before Kafka 0.11 (Kafka: `INVALID_RECORD`).
     #[error("record format version {0} is not supported, only {MAGIC}")]
     OldMagic(i8),
-    /// No magic that Kafka ever had (Kafka: `CORRUPT_MESSAGE`).
+    /// The magic byte matches no Kafka format version (Kafka: `CORRUPT_MESSAGE`).
     #[error("unknown record format version {0}")]
     UnknownMagic(i8),
     /// More than one batch (Kafka: `INVALID_RECORD`).
     #[error("there must be exactly one record batch for each partition")]
     MoreThanOne,
-    /// Bytes behind the batch that are no batch (`INVALID_RECORD`; Kafka itself drops them in silence).
-    #[error("there are {0} bytes behind the record batch")]
+    /// The batch is followed by bytes that are not a batch (`INVALID_RECORD`; Kafka silently ignores them).
+    #[error("{0} trailing bytes after the record batch")]
     Trailing(usize),
     /// The CRC does not match the bytes (Kafka: `CORRUPT_MESSAGE`).
-    #[error("the batch's CRC is {stored:#010x}, its bytes give {computed:#010x}")]
+    #[error("batch CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Crc {
-        /// What the batch says.
+        /// The CRC stored in the batch header.
         stored: u32,
-        /// What its bytes give.
+        /// The CRC computed from the batch contents.
         computed: u32,
     },
-    /// A client numbers its offsets from 0 (Kafka: `INVALID_RECORD`).
+    /// The base offset is not 0, as it must be in a client batch (Kafka: `INVALID_RECORD`).
     #[error("the base offset of a client's batch should be 0, but it is {0}")]
     BaseOffset(i64),
-    /// No records, or a negative number of them (Kafka: `INVALID_RECORD`).
+    /// The record count is zero or negative (Kafka: `INVALID_RECORD`).
     #[error("invalid record count {0}")]
     Count(i32),
     /// The last offset delta is not the count minus one (Kafka: `INVALID_RECORD`).
-    #[error("the last offset delta {last_offset_delta} does not fit {record_count} records")]
+    #[error("the last offset delta {last_offset_delta} does not match the record count {record_count}")]
     OffsetRange {
-        /// The last offset delta that the header names.
+        /// The last offset delta in the header.
         last_offset_delta: i32,
-        /// The number of records that it names.
+        /// The record count in the header.
         record_count: i32,
     },
-    /// A producer id without a sequence (Kafka: `INVALID_RECORD`).
+    /// The batch has a producer ID but no sequence number (Kafka: `INVALID_RECORD`).
     #[error("invalid sequence {base_sequence} in a batch of producer {producer_id}")]
     Sequence {
-        /// The producer.
+        /// The producer ID.
         producer_id: i64,
-        /// The negative sequence.
+        /// The invalid (negative) base sequence number.
         base_sequence: i32,
     },
-    /// A control batch, which only brokers write (Kafka: `INVALID_RECORD`).
+    /// The batch is a control batch, which only brokers may write (Kafka: `INVALID_RECORD`).
     #[error("clients may not write control records")]
     Control,
-    /// A compression code that no codec has (`INVALID_RECORD`).
+    /// The compression codec ID is unknown (`INVALID_RECORD`).
     #[error("unknown compression {0}")]
     Compression(u8),
-    /// A record whose framing is wrong (Kafka: `INVALID_RECORD`).
+    /// A record is malformed (Kafka: `INVALID_RECORD`).
     #[error("record {index}: {error}")]
     Record {
-        /// Which record, from 0.
+        /// The zero-based index of the record in the batch.
         index: i32,
-        /// What is wrong with it.
+        /// The reason why the record is malformed.
         error: RecordError,
     },
-    /// Bytes behind the last record (Kafka: `INVALID_RECORD`).
+    /// The batch has trailing bytes after its last record (Kafka: `INVALID_RECORD`).
     #[error("{0} bytes follow the last record")]
     TrailingInBatch(usize),
-    /// Records that are not what their codec says (`INVALID_RECORD`; Kafka fails with `UNKNOWN_SERVER_ERROR`).
-    #[error("the records do not unpack: {0}")]
+    /// The records cannot be decompressed with the batch's codec (`INVALID_RECORD`; Kafka returns `UNKNOWN_SERVER_ERROR`).
+    #[error("failed to decompress the records: {0}")]
     Packed(String),
-    /// Records that unpack to too many bytes (`MESSAGE_TOO_LARGE`, on which the Java client sends smaller batches).
-    #[error("the records take more than {0} bytes when unpacked")]
+    /// The decompressed records exceed the size limit (`MESSAGE_TOO_LARGE`, which makes the Java client retry with smaller batches).
+    #[error("the decompressed records are larger than {0} bytes")]
     Unpacked(usize),
 }
 
-/// What is wrong with one record's framing.
+/// The reason why a record is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The bytes end inside the record.
+    /// The record is truncated.
     #[error("the batch ends inside the record")]
     CutShort,
-    /// A variable-length number of more bytes than its type has.
-    #[error("a number takes too many bytes")]
+    /// A varint is too long for its type.
+    #[error("a varint is too long")]
     Number,
-    /// A negative length where none may be, or one that means nothing.
+    /// A length is negative, and is not a -1 in a nullable field.
     #[error("invalid length {0}")]
     Length(i32),
-    /// The fields take more or fewer bytes than the record says it has.
-    #[error("the fields do not take the {0} bytes that the record says it has")]
+    /// The total size of the fields differs from the record's declared size.
+    #[error("the record's fields do not match its declared size of {0} bytes")]
     Size(usize),
-    /// The record's offset is not its place in the batch.
-    #[error("offset delta {0} is not the record's place in the batch")]
+    /// The record's offset delta differs from its index in the batch.
+    #[error("offset delta {0} does not match the record's index in the batch")]
     OffsetDelta(i32),
 }
 
-/// The header of a batch, as it stands in the bytes. `-1` means "none" where Kafka says so (leader epoch, producer).
+/// The raw fields of a record batch header. As in Kafka, `-1` means "none" in the leader epoch and producer fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record.
+    /// The offset of the first record.
     pub base_offset: i64,
-    /// Bytes behind this field.
+    /// The number of bytes in the batch after this field.
     pub batch_length: i32,
-    /// Leader epoch of the append.
+    /// The leader epoch in which the batch was appended.
     pub leader_epoch: i32,
-    /// Format version: 2 for a batch.
+    /// The format version, which is 2 for a record batch.
     pub magic: i8,
-    /// CRC-32C of everything from `attributes` on.
+    /// The CRC-32C of all bytes from `attributes` onward.
     pub crc: u32,
-    /// Bits: 0-2 compression, 3 log append time, 4 transactional, 5 control, 6 delete horizon.
+    /// The attribute bits: 0-2 compression, 3 log append time, 4 transactional, 5 control, 6 delete horizon.
     pub attributes: i16,
-    /// Offset of the last record minus `base_offset`.
+    /// The offset of the last record, relative to `base_offset`.
     pub last_offset_delta: i32,
-    /// Timestamp that the records' deltas count from, milliseconds.
+    /// The timestamp that the records' timestamp deltas are relative to, in milliseconds.
     pub base_timestamp: i64,
-    /// The highest timestamp of the records, milliseconds.
+    /// The largest record timestamp, in milliseconds.
     pub max_timestamp: i64,
-    /// The idempotent producer, or -1.
+    /// The ID of the idempotent producer, or -1.
     pub producer_id: i64,
-    /// Its epoch, or -1.
+    /// The producer epoch, or -1.
     pub producer_epoch: i16,
-    /// Its sequence number for the first record, or -1.
+    /// The sequence number of the first record, or -1.
     pub base_sequence: i32,
-    /// Number of records.
+    /// The number of records.
     pub record_count: i32,
 }
 
 impl BatchHeader {
-    /// Reads the header that `bytes` start with. The caller checks the magic, and whether the whole batch is there.
+    /// Parses the header at the start of `bytes`. The caller must check the magic byte and that the batch is complete.
     ///
     /// # Errors
-    /// [`BatchError::Missing`] on fewer than [`HEADER_BYTES`]; [`BatchError::Length`] on a length below the header's.
+    /// Returns [`BatchError::Missing`] if `bytes` is shorter than [`HEADER_BYTES`], and [`BatchError::Length`] if the length field is too small for a header.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let header: &[u8; HEADER_BYTES] = bytes.first_chunk().ok_or(BatchError::Missing)?;
         let batch_length = i32::from_be_bytes(field(header, 8));
@@ -194,7 +192,7 @@ impl BatchHeader {
         })
     }
 
-    /// The header's bytes.
+    /// Serializes the header.
     #[must_use]
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut out = [0; HEADER_BYTES];
@@ -214,80 +212,80 @@ impl BatchHeader {
         out
     }
 
-    /// Bytes of the whole batch, header included.
+    /// Returns the size of the whole batch, including the header.
     ///
     /// # Panics
-    /// On a negative length, which [`BatchHeader::parse`] never returns.
+    /// Panics if the length is negative, which is never the case for a header from [`BatchHeader::parse`].
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         LENGTH_OVERHEAD + usize::try_from(self.batch_length).expect("a parsed batch length is positive")
     }
 
-    /// Offset of the last record. For an entry without records, whose delta is -1, that of the entry before.
+    /// Returns the offset of the last record. An entry without records has a delta of -1, so for such an entry this is the last offset of the previous entry.
     #[must_use]
     pub fn last_offset(&self) -> i64 {
-        // Saturates: the fields come from a device, and the log checks later whether they fit.
+        // Saturate, because these fields may have been read from a corrupt disk. The log validates them later.
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset behind the last record.
+    /// Returns the offset that follows the last record.
     #[must_use]
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// Sequence of the last record; 0 follows `i32::MAX`. Meaningless without a producer.
+    /// Returns the sequence number of the last record, wrapping from `i32::MAX` to 0. The result is meaningless if the batch has no producer ID.
     #[must_use]
     pub fn last_sequence(&self) -> i32 {
         advance_sequence(self.base_sequence, self.last_offset_delta)
     }
 
-    /// Whether the batch holds control records (transaction markers).
+    /// Returns whether the batch holds control records (transaction markers).
     #[must_use]
     pub const fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
 
-    /// Whether the batch is part of a transaction.
+    /// Returns whether the batch is part of a transaction.
     #[must_use]
     pub const fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether the broker set the timestamp: `max_timestamp` is then that of every record.
+    /// Returns whether the timestamp type is `LogAppendTime`, in which case `max_timestamp` applies to every record.
     #[must_use]
     pub const fn is_log_append_time(&self) -> bool {
         self.attributes & LOG_APPEND_TIME_BIT != 0
     }
 
-    /// Makes the broker's time that of every record (topic config `message.timestamp.type`).
+    /// Returns the header with timestamp type `LogAppendTime`, so that `timestamp` applies to every record (topic config `message.timestamp.type`).
     #[must_use]
     pub const fn with_log_append_time(self, timestamp: i64) -> Self {
         Self { attributes: self.attributes | LOG_APPEND_TIME_BIT, max_timestamp: timestamp, ..self }
     }
 
-    /// Notes that `codec` has compressed the records.
+    /// Returns the header with its compression codec set to `codec`.
     #[must_use]
     pub fn with_compression(self, codec: Compression) -> Self {
         Self { attributes: (self.attributes & !COMPRESSION_MASK) | i16::from(codec.code()), ..self }
     }
 
-    /// Notes that the stored records take so many bytes; `None` if no batch is that long.
+    /// Returns the header with its length set for `bytes` bytes of stored records, or `None` if the length would overflow.
     #[must_use]
     pub fn with_records(self, bytes: usize) -> Option<Self> {
         Some(Self { batch_length: LENGTH_MIN.checked_add(bytes.try_into().ok()?)?, ..self })
     }
 
-    /// Whether an idempotent producer wrote it.
+    /// Returns whether the batch was written by an idempotent producer.
     #[must_use]
     pub const fn has_producer(&self) -> bool {
         self.producer_id > -1
     }
 
-    /// The codec of the records.
+    /// Returns the compression codec of the records.
     ///
     /// # Errors
-    /// [`BatchError::Compression`] when no codec has that code.
+    /// Returns [`BatchError::Compression`] if the codec ID is unknown.
     pub fn compression(&self) -> Result<Compression, BatchError> {
         let code = u8::try_from(self.attributes & COMPRESSION_MASK).expect("three bits");
         Compression::from_code(code).ok_or(BatchError::Compression(code))
@@ -297,7 +295,7 @@ impl BatchHeader {
 /// The attribute bits of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
-    /// The codec of the records.
+    /// The compression codec of the records.
     pub compression: Compression,
     /// Whether the broker set the timestamp.
     pub log_append_time: bool,
@@ -308,7 +306,7 @@ pub struct Attributes {
 }
 
 impl Attributes {
-    /// The bits as they stand in a header.
+    /// Returns the value of the header's `attributes` field.
     #[must_use]
     pub fn bits(self) -> i16 {
         let bit = |set: bool, bit: i16| if set { bit } else { 0 };
@@ -319,14 +317,14 @@ impl Attributes {
     }
 }
 
-/// The sequence `by` records behind `sequence`: 0 follows `i32::MAX` (KIP-98).
+/// Advances `sequence` by `by` records, wrapping from `i32::MAX` to 0 (KIP-98).
 #[must_use]
 pub fn advance_sequence(sequence: i32, by: i32) -> i32 {
     let sum = i64::from(sequence) + i64::from(by);
     i32::try_from(sum.rem_euclid(1 << 31)).expect("a remainder of 2^31 fits")
 }
 
-/// CRC-32C of the parts as if they were one piece.
+/// Computes the CRC-32C of the concatenation of `parts`.
 #[must_use]
 pub fn crc32c(parts: &[&[u8]]) -> u32 {
     if let [one] = parts {
@@ -339,22 +337,22 @@ pub fn crc32c(parts: &[&[u8]]) -> u32 {
     u32::try_from(digest.finalize()).expect("a CRC of 32 bits")
 }
 
-/// Whether the CRC of a whole batch matches its bytes. A slice shorter than a header does not match.
+/// Returns whether the stored CRC of a complete batch matches its contents. Returns `false` if the slice is shorter than a header.
 #[must_use]
 pub fn crc_matches(batch: &[u8]) -> bool {
     crcs(batch).is_some_and(|(stored, computed)| stored == computed)
 }
 
-/// Writes the CRC of a whole batch anew, after something that it covers was changed.
+/// Recomputes the CRC of a complete batch and stores it in the header. Call this after changing any byte that the CRC covers.
 ///
 /// # Panics
-/// When the slice is shorter than a header.
+/// Panics if the slice is shorter than a header.
 pub fn stamp_crc(batch: &mut [u8]) {
     let computed = crc32c(&[&batch[CRC_FROM..]]);
     batch[CRC_AT..CRC_FROM].copy_from_slice(&computed.to_be_bytes());
 }
 
-/// Builds a batch from stored records and a header, whose length and CRC it sets. `None` if the records are too long.
+/// Builds a batch from a header and encoded records, setting the length and CRC. Returns `None` if the records are too large.
 #[must_use]
 pub fn assemble(header: &BatchHeader, records: &[u8]) -> Option<Bytes> {
     let mut encoded = header.with_records(records.len())?.encode();
@@ -363,21 +361,19 @@ pub fn assemble(header: &BatchHeader, records: &[u8]) -> Option<Bytes> {
     Some(Bytes::from([&encoded[..], records].concat()))
 }
 
-/// Checks a client's batch without its records, as Kafka does and in Kafka's order.
+/// Validates a client batch without parsing its records. The checks and their order match Kafka's.
 ///
-/// There must be exactly one version 2 batch, whole, from offset 0, with the right CRC, counts that fit, a sequence if
-/// there is a producer, and no control records. The caller checks the records
-/// ([`crate::protocol::record_check::check_records`]), and what depends on the topic's configs or the request's version
-/// (size, timestamps, zstd).
+/// The input must be exactly one complete version 2 batch. It must have base offset 0, a valid CRC, consistent counts, a sequence number if it has a producer ID, and no control records. The caller must validate the records ([`crate::protocol::record_check::check_records`]) and anything that depends on the topic config or the request version (size, timestamps, zstd).
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// Returns the error of the first check that fails.
 pub fn check_client_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let size = frame(bytes)?.ok_or(BatchError::Missing)?;
     let magic = i8::from_be_bytes([bytes[MAGIC_AT]]);
     if magic != MAGIC {
         return Err(BatchError::OldMagic(magic));
     }
+
     let (batch, behind) = bytes.split_at(size);
     if frame(behind)?.is_some() {
         return Err(BatchError::MoreThanOne);
@@ -385,7 +381,8 @@ pub fn check_client_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     if !behind.is_empty() {
         return Err(BatchError::Trailing(behind.len()));
     }
-    // The batch is whole but shorter than a header: the error is its length.
+
+    // If the batch is complete but shorter than a header, report its length as invalid.
     let header = match BatchHeader::parse(batch) {
         Err(BatchError::Missing) => {
             let length = i32::from_be_bytes(field(batch, 8));
@@ -396,7 +393,7 @@ pub fn check_client_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     if header.base_offset != 0 {
         return Err(BatchError::BaseOffset(header.base_offset));
     }
-    let (stored, computed) = crcs(batch).expect("a parsed header is there");
+    let (stored, computed) = crcs(batch).expect("the header was just parsed");
     if stored != computed {
         return Err(BatchError::Crc { stored, computed });
     }
@@ -405,7 +402,7 @@ pub fn check_client_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     Ok(header)
 }
 
-/// Size of the batch that `bytes` start with; `None` if it is not whole, which Kafka treats as no batch at all.
+/// Returns the size of the batch at the start of `bytes`, or `None` if it is incomplete. Kafka treats an incomplete batch as absent.
 fn frame(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     if bytes.len() < LENGTH_OVERHEAD {
         return Ok(None);
@@ -440,7 +437,7 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// The stored and the computed CRC.
+/// Returns the stored CRC and the computed CRC.
 fn crcs(batch: &[u8]) -> Option<(u32, u32)> {
     if batch.len() < HEADER_BYTES {
         return None;
@@ -448,7 +445,7 @@ fn crcs(batch: &[u8]) -> Option<(u32, u32)> {
     Some((u32::from_be_bytes(field(batch, CRC_AT)), crc32c(&[&batch[CRC_FROM..]])))
 }
 
-/// The `N` bytes at `at`, which the caller has checked to be there.
+/// Returns the `N` bytes at position `at`. The caller must have checked the bounds.
 fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     *bytes[at..].first_chunk().expect("the caller checked the length")
 }

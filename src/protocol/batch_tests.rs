@@ -16,7 +16,7 @@ fn built(compression: Compression, values: &[&[u8]]) -> Vec<u8> {
     builder.build().to_vec()
 }
 
-/// A batch whose CRC is right whatever `change` did to it.
+/// Applies `change` to a valid batch, recomputes its CRC, and validates the result.
 fn lying(change: impl FnOnce(&mut Vec<u8>)) -> Result<BatchHeader, BatchError> {
     let mut batch = built(Compression::None, &[b"one", b"two", b"three"]);
     change(&mut batch);
@@ -46,7 +46,7 @@ fn the_bytes_of_a_batch_are_kafkas() {
     builder.push(&NewRecord { timestamp: 0x0f, key: Some(b"k"), value: None, headers: &[("h", Some(b"w"))] });
     let golden: &[&[u8]] = &[
         &[0, 0, 0, 0, 0, 0, 0, 0],                       // base offset
-        &[0, 0, 0, 69],                                  // length behind this field
+        &[0, 0, 0, 69],                                  // length after this field
         &[0xff; 4],                                      // leader epoch
         &[2],                                            // magic
         &[0x3b, 0x51, 0x2e, 0xb9],                       // CRC

@@ -1,27 +1,25 @@
-//! The codecs of a record batch (KIP-98's attribute bits 0-2), both ways.
+//! Compression and decompression of record batches (attribute bits 0-2 in KIP-98).
 //!
-//! The caller limits what is decompressed to `max_bytes`. Memory grows with what actually comes out and not with what a
-//! frame header claims, except for zstd's window (at most [`ZSTD_WINDOW_LOG_MAX`]). What is written can be read by
-//! every known client: snappy in the block framing of the Java client, lz4 frames with independent blocks.
+//! The caller limits the decompressed size with `max_bytes`. Memory use depends on the actual output rather than on the size declared in a frame header, except for the zstd window (limited by [`ZSTD_WINDOW_LOG_MAX`]). The compressed output is readable by every known client: snappy uses the Java client's block framing, and lz4 uses frames with independent blocks.
 
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 
-/// The largest zstd window that is accepted, as a power of two: 128 MiB, what the highest level of zstd writes.
+/// The base-2 logarithm of the largest accepted zstd window. This is 128 MiB, the window of the highest zstd level.
 pub const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-/// Bytes of input to each block of the snappy framing, as the Java client chooses it.
+/// The uncompressed size of each snappy block, which matches the Java client.
 const SNAPPY_BLOCK_BYTES: usize = 32 * 1024;
 
-/// What the Java client's snappy framing starts with: magic, then version 1 and lowest compatible version 1.
+/// The start of the Java client's snappy framing. In the header, this magic is followed by the version and the minimum compatible version, both 1.
 const SNAPPY_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const SNAPPY_HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
 
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// Gzip, one or more members.
@@ -34,30 +32,30 @@ pub enum Compression {
     Zstd,
 }
 
-/// Why compressed bytes did not become records.
+/// An error while decompressing records.
 #[derive(Debug, thiserror::Error)]
 pub enum CompressionError {
-    /// More came out than the caller allowed.
+    /// The decompressed size exceeds the caller's limit.
     #[error("records are larger than {max_bytes} bytes when decompressed")]
     TooLarge {
-        /// The caller's bound.
+        /// The size limit.
         max_bytes: usize,
     },
-    /// The bytes are not what the codec calls valid.
+    /// The input is not valid for the codec.
     #[error("invalid {codec} data: {source}")]
     Invalid {
-        /// The codec's name.
+        /// The codec that rejected the input.
         codec: Compression,
-        /// What the codec said.
+        /// The error returned by the decoder.
         source: io::Error,
     },
 }
 
 impl Compression {
-    /// All codecs, in the order of their numbers.
+    /// All codecs, ordered by ID.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec with the number that stands in a batch's attributes.
+    /// Returns the codec for an ID from the batch attributes, or `None` if the ID is unknown.
     #[must_use]
     pub const fn from_code(code: u8) -> Option<Self> {
         match code {
@@ -70,7 +68,7 @@ impl Compression {
         }
     }
 
-    /// The number that stands in a batch's attributes.
+    /// Returns the codec ID used in the batch attributes.
     #[must_use]
     pub const fn code(self) -> u8 {
         match self {
@@ -82,7 +80,7 @@ impl Compression {
         }
     }
 
-    /// Kafka's name for it, as in `compression.type`.
+    /// Returns Kafka's name for the codec, as used in `compression.type`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -94,7 +92,7 @@ impl Compression {
         }
     }
 
-    /// The codec that Kafka calls `name`.
+    /// Returns the codec with the given Kafka name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
@@ -106,31 +104,31 @@ impl Compression {
         self.compress_at(None, plain)
     }
 
-    /// Compresses `plain` at a level that Kafka allows for the codec. Only gzip and zstd have levels here.
+    /// Compresses `plain` at `level`, which must be a level that Kafka allows for the codec. Only gzip and zstd use the level.
     #[must_use]
     pub fn compress_at(self, level: Option<i32>, plain: &[u8]) -> Vec<u8> {
-        // Writing into memory has no way to fail, and the parameters are constants.
+        // Compression cannot fail, because the output goes to memory and the parameters are constants.
         match self {
             Self::None => plain.to_vec(),
             Self::Gzip => {
                 let level = level.and_then(|level| u32::try_from(level).ok()).map(|level| level.min(9));
                 let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
                 let mut writer = flate2::write::GzEncoder::new(Vec::new(), level);
-                writer.write_all(plain).and_then(|()| writer.finish()).expect("memory takes every write")
+                writer.write_all(plain).and_then(|()| writer.finish()).expect("writing to memory cannot fail")
             }
             Self::Snappy => compress_snappy(plain),
             Self::Lz4 => compress_lz4(plain),
             Self::Zstd => {
                 let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL);
-                zstd::bulk::compress(plain, level).expect("memory takes every write")
+                zstd::bulk::compress(plain, level).expect("writing to memory cannot fail")
             }
         }
     }
 
-    /// Decompresses `packed` into at most `max_bytes`. Uncompressed input is returned as the same bytes, not copied.
+    /// Decompresses `packed` into at most `max_bytes`. Uncompressed input is returned without copying.
     ///
     /// # Errors
-    /// When the bytes are not valid for the codec, or more than `max_bytes` would come out.
+    /// Fails if the input is not valid for the codec or the output would exceed `max_bytes`.
     pub fn decompress(self, packed: &Bytes, max_bytes: usize) -> Result<Bytes, CompressionError> {
         if self == Self::None {
             let fits = packed.len() <= max_bytes;
@@ -141,10 +139,10 @@ impl Compression {
         Ok(Bytes::from(plain))
     }
 
-    /// Returns a reader that decompresses `packed` and fails past `max_bytes`. See [`Compression::failed`] for errors.
+    /// Returns a reader that decompresses `packed` and fails if the output exceeds `max_bytes`. Use [`Compression::failed`] to convert its errors.
     ///
     /// # Errors
-    /// If the beginning is not valid for the codec.
+    /// Fails if the start of the input is not valid for the codec.
     pub fn unpack(self, packed: &[u8], max_bytes: usize) -> Result<impl Read, CompressionError> {
         let source: Box<dyn Read + '_> = match self {
             Self::None => Box::new(packed),
@@ -161,7 +159,7 @@ impl Compression {
         Ok(Bounded { source, left: max_bytes })
     }
 
-    /// Returns what an error of [`Compression::unpack`]'s reader means.
+    /// Converts an I/O error from the reader returned by [`Compression::unpack`] into a `CompressionError`.
     #[must_use]
     pub fn failed(self, source: io::Error, max_bytes: usize) -> CompressionError {
         match source.kind() {
@@ -179,11 +177,11 @@ impl std::fmt::Display for Compression {
 
 fn compress_lz4(plain: &[u8]) -> Vec<u8> {
     use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
-    // The Java client refuses linked blocks.
+    // The Java client rejects linked blocks.
     let info = FrameInfo::new().block_mode(BlockMode::Independent).block_size(BlockSize::Max64KB);
     let mut writer = FrameEncoder::with_frame_info(info, Vec::new());
-    writer.write_all(plain).expect("memory takes every write");
-    writer.finish().expect("memory takes every write")
+    writer.write_all(plain).expect("writing to memory cannot fail");
+    writer.finish().expect("writing to memory cannot fail")
 }
 
 fn compress_snappy(plain: &[u8]) -> Vec<u8> {
@@ -191,14 +189,14 @@ fn compress_snappy(plain: &[u8]) -> Vec<u8> {
     let mut out = SNAPPY_HEADER.to_vec();
     for block in plain.chunks(SNAPPY_BLOCK_BYTES) {
         let packed = encoder.compress_vec(block).expect("a block of 32 KiB is far below snappy's limit");
-        let length = i32::try_from(packed.len()).expect("a packed block of 32 KiB fits");
+        let length = i32::try_from(packed.len()).expect("the length of a compressed 32 KiB block fits in i32");
         out.extend_from_slice(&length.to_be_bytes());
         out.extend_from_slice(&packed);
     }
     out
 }
 
-/// Reads at most `left` bytes, and fails if there are more.
+/// A reader that yields at most `left` bytes and fails if the source has more.
 struct Bounded<R> {
     source: R,
     left: usize,
@@ -207,7 +205,7 @@ struct Bounded<R> {
 impl<R: Read> Read for Bounded<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.left == 0 && !buffer.is_empty() {
-            // One byte more is enough to know.
+            // Reading one more byte is enough to detect that the limit is exceeded.
             let more = self.source.read(&mut buffer[..1])?;
             return if more == 0 { Ok(0) } else { Err(io::ErrorKind::FileTooLarge.into()) };
         }
@@ -218,13 +216,13 @@ impl<R: Read> Read for Bounded<R> {
     }
 }
 
-/// Unpacks snappy, one block at a time: the Java client's blocks, or one raw block without framing (librdkafka).
+/// A reader that decompresses snappy one block at a time. It accepts the Java client's block framing and librdkafka's single unframed block.
 struct SnappyBlocks<'a> {
-    /// What is not unpacked yet.
+    /// The input that has not been decompressed yet.
     rest: &'a [u8],
     is_framed: bool,
     block: Vec<u8>,
-    /// How much of the block has been read.
+    /// The number of bytes of `block` that have been read.
     read: usize,
     max_bytes: usize,
 }
@@ -234,13 +232,13 @@ impl<'a> SnappyBlocks<'a> {
         Self { rest: packed, is_framed: packed.starts_with(&SNAPPY_MAGIC), block: Vec::new(), read: 0, max_bytes }
     }
 
-    /// The next packed block.
+    /// Splits the next compressed block off the input.
     fn take_block(&mut self) -> io::Result<&'a [u8]> {
         if !self.is_framed {
             return Ok(std::mem::take(&mut self.rest));
         }
         let cut_short = || io::Error::from(io::ErrorKind::UnexpectedEof);
-        // Each of several streams has a header. The two version numbers behind the magic have only ever been 1.
+        // Concatenated streams each have their own header. The two version numbers after the magic are not checked, because they have always been 1.
         while self.rest.starts_with(&SNAPPY_MAGIC) {
             self.rest = self.rest.get(SNAPPY_HEADER.len()..).ok_or_else(cut_short)?;
         }
@@ -255,8 +253,7 @@ impl<'a> SnappyBlocks<'a> {
     }
 
     fn unpack(&mut self, packed: &[u8]) -> io::Result<()> {
-        /// Snappy cannot shrink data by more than this (a copy of 64 bytes takes at least 3). A block that claims more
-        /// is refused before its claim is allocated.
+        /// An upper bound on snappy's compression ratio (a 64-byte copy takes at least 3 bytes). A block that declares a higher ratio is rejected before any memory is allocated for it.
         const MOST_SHRINK: usize = 64;
         let length = snap::raw::decompress_len(packed)?;
         if length > packed.len().saturating_mul(MOST_SHRINK) {
@@ -275,7 +272,7 @@ impl<'a> SnappyBlocks<'a> {
 impl Read for SnappyBlocks<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.read == self.block.len() && !self.rest.is_empty() {
-            // A header may be the last thing in the data: there is no block behind it.
+            // The input may end with a header that has no block after it.
             match self.take_block()? {
                 [] if self.rest.is_empty() => return Ok(0),
                 packed => self.unpack(packed)?,
@@ -287,14 +284,13 @@ impl Read for SnappyBlocks<'_> {
     }
 }
 
-/// Unpacks LZ4 frames one after another. Each has its own decoder: a decoder would assume that the buffers of the frame
-/// before fit. As in the Java client, a frame without its end mark is an error, which the decoder does not see.
+/// A reader that decompresses concatenated LZ4 frames. Each frame gets a new decoder, because a reused decoder would assume that the previous frame's buffer sizes still apply. A frame without an end mark is an error, as in the Java client. The decoder does not detect this case itself.
 struct Lz4Frames<'a> {
     decoder: lz4_flex::frame::FrameDecoder<Input<'a>>,
     has_ended: bool,
 }
 
-/// Bytes that note whether the decoder wanted more than there are.
+/// An input slice that records whether the decoder tried to read past its end.
 struct Input<'a> {
     rest: &'a [u8],
     is_short: bool,
@@ -328,7 +324,7 @@ impl Read for Lz4Frames<'_> {
             if is_short {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            // The end of a frame, perhaps with input left. Each turn consumes at least a frame header, or fails.
+            // The frame has ended, but more may follow. The loop terminates because each iteration consumes at least a frame header or fails.
             self.has_ended = rest.is_empty();
             self.decoder = Self::decoder(rest);
         }

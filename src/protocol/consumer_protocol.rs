@@ -1,7 +1,6 @@
-//! What members of a classic consumer group tell each other through the coordinator: subscriptions and assignments.
+//! The subscriptions and assignments that members of a classic consumer group exchange through the coordinator.
 //!
-//! Kafka's "consumer" protocol, versions 0 to 3 (`ConsumerProtocolSubscription`, `ConsumerProtocolAssignment`): a
-//! version, then fields. Like every client, it reads newer versions as version 3: they only append fields.
+//! This is Kafka's "consumer" protocol, versions 0 to 3 (`ConsumerProtocolSubscription`, `ConsumerProtocolAssignment`). Each message is a version number followed by the fields. Newer versions only append fields, so they are decoded as version 3, as all clients do.
 
 use bytes::Bytes;
 
@@ -9,41 +8,41 @@ use super::primitive::{DecodeError, Reader, Source, WireContext, Writer};
 use super::value::Text;
 use super::wire::{Wire, message};
 
-/// The protocol type of groups of consumers.
+/// The protocol type of consumer groups.
 pub const CONSUMER: &str = "consumer";
-/// The newest version known here.
+/// The highest supported version.
 const NEWEST: i16 = 3;
-/// The most memory for one decoded message.
+/// The memory limit for one decoded message.
 const HEAP_BYTES_MAX: usize = 16 << 20;
 
 message! {
-    /// What a member subscribes to.
+    /// The subscription of a group member.
     part Subscription {
-        /// The topics' names.
+        /// The names of the subscribed topics.
         topics: Vec<Text> [0..],
-        /// What its assignor adds.
+        /// Opaque data from the member's assignor.
         user_data: Option<Bytes> [0..] [null 0..],
-        /// The partitions that it has and would keep (cooperative rebalancing, KIP-429).
+        /// The partitions that the member currently owns (cooperative rebalancing, KIP-429).
         owned: Vec<TopicPartitions> [1..] [ignorable],
-        /// The generation in which it got them.
+        /// The generation in which the owned partitions were assigned.
         generation: i32 [2..] [or -1] [ignorable],
-        /// Its rack (KIP-881).
+        /// The member's rack (KIP-881).
         rack: Option<Text> [3..] [null 3..] [ignorable],
     }
 
-    /// What a member is assigned.
+    /// The assignment of a group member.
     part Assignment {
         /// The partitions, by topic.
         topics: Vec<TopicPartitions> [0..],
-        /// What the leader's assignor adds.
+        /// Opaque data from the group leader's assignor.
         user_data: Option<Bytes> [0..] [null 0..],
     }
 
     /// Partitions of one topic.
     part TopicPartitions {
-        /// The topic's name.
+        /// The topic name.
         topic: Text [0..],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 }
@@ -55,7 +54,7 @@ fn at(version: i16) -> WireContext {
 fn encode(version: i16, value: &impl Wire) -> Bytes {
     let mut writer = Writer::with_capacity(64);
     writer.i16(version);
-    value.write(&mut writer, at(version)).expect("fields that a version lacks are left out");
+    value.write(&mut writer, at(version)).expect("all version-dependent fields are ignorable");
     writer.into_bytes()
 }
 
@@ -65,41 +64,41 @@ fn decode<T: Wire>(bytes: Bytes) -> Result<T, DecodeError> {
     T::read(&mut reader, at(version))
 }
 
-/// Returns the version of a subscription or assignment, but at most the newest known here.
+/// Returns the version of an encoded subscription or assignment, capped at the highest supported version.
 ///
 /// # Errors
-/// If there is none.
+/// Fails if `bytes` is too short to hold a version.
 pub fn version_of(bytes: &Bytes) -> Result<i16, DecodeError> {
     Ok(Reader::new(bytes.clone(), 0).i16()?.clamp(0, NEWEST))
 }
 
 impl Subscription {
-    /// Returns its bytes in that version.
+    /// Encodes the subscription in the given version.
     #[must_use]
     pub fn encode(&self, version: i16) -> Bytes {
         encode(version.clamp(0, NEWEST), self)
     }
 
-    /// Reads a subscription.
+    /// Decodes a subscription.
     ///
     /// # Errors
-    /// If it is damaged.
+    /// Fails if the subscription is malformed.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         decode(bytes)
     }
 }
 
 impl Assignment {
-    /// Returns its bytes in that version.
+    /// Encodes the assignment in the given version.
     #[must_use]
     pub fn encode(&self, version: i16) -> Bytes {
         encode(version.clamp(0, NEWEST), self)
     }
 
-    /// Reads an assignment. No bytes are an empty one: the group's leader has left the member out.
+    /// Decodes an assignment. Empty input, which means that the group leader omitted the member, yields an empty assignment.
     ///
     /// # Errors
-    /// If it is damaged.
+    /// Fails if the assignment is malformed.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         if bytes.is_empty() { Ok(Self::default()) } else { decode(bytes) }
     }

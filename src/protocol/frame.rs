@@ -1,8 +1,6 @@
-//! Whole frames: four bytes of size, a header, a body.
+//! Encodes and decodes complete frames. A frame is a four-byte size prefix, a header and a body.
 //!
-//! A broker checks the size with [`request_size`] before it makes room for the rest, and then uses
-//! [`RequestHeader::decode`](super::header::RequestHeader::decode), [`decode_body`] and [`encode_response`]; a client
-//! uses [`encode_request`], [`response_size`] and [`decode_response`]. The size that is checked never counts itself.
+//! A broker validates the size with [`request_size`] before it allocates memory for the rest of the frame. It then calls [`RequestHeader::decode`](super::header::RequestHeader::decode), [`decode_body`] and [`encode_response`]. A client calls [`encode_request`], [`response_size`] and [`decode_response`]. A frame's size never includes the size prefix.
 
 use bytes::Bytes;
 
@@ -11,57 +9,56 @@ use super::header::{self, RequestHeader};
 use super::primitive::{DecodeError, EncodeError, Reader, WireContext, Writer};
 use super::wire::{Message, Request, Response};
 
-/// The bytes of the size in front of each frame.
+/// The length of the size prefix of a frame.
 pub const SIZE_BYTES: usize = 4;
-/// The smallest request: API key, version, correlation id.
+/// The minimum request size: API key, version and correlation ID.
 pub const REQUEST_MIN_BYTES: usize = 8;
 /// The largest response that Ottla's own client accepts.
 pub const RESPONSE_MAX_BYTES: usize = 1 << 30;
-/// The most memory for the vectors of one decoded message, beside its frame.
+/// The memory limit for the vectors of one decoded message, in addition to its frame.
 pub const DECODED_MAX_BYTES: usize = 128 << 20;
-/// The same for a request: some hundred thousand partitions, more than clients need. Two bytes can name a topic.
+/// The memory limit for the vectors of one decoded request. It allows several hundred thousand partitions, which is more than clients need. The limit is needed because a topic can take as little as two bytes on the wire.
 pub const DECODED_REQUEST_MAX_BYTES: usize = 16 << 20;
-/// Room for the small values of a message, so that most frames are written without growing.
+/// The initial capacity of the encode buffer, large enough that most frames need no reallocation.
 const ENCODE_CAPACITY: usize = 512;
 
-/// Why a frame is refused before it is read.
+/// The reason why a frame is rejected before it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// The size is negative, or too small to hold what every frame holds.
-    #[error("a frame of {0} bytes cannot be")]
+    /// The size is negative or below the minimum frame size.
+    #[error("invalid frame size {0}")]
     Size(i32),
     /// The size is larger than allowed.
     #[error("a frame of {size} bytes is larger than the {max} bytes allowed")]
     TooLarge {
-        /// The announced size.
+        /// The size declared in the frame's prefix.
         size: usize,
-        /// The allowed size.
+        /// The maximum allowed size.
         max: usize,
     },
-    /// No such API here.
+    /// The API key is not supported.
     #[error("unknown API key {0}")]
     UnknownApi(i16),
 }
 
-/// A message that cannot be decoded.
+/// An error while decoding a message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {message} version {version}, byte {position} of its body: {error}")]
 pub struct Malformed {
-    /// The message.
+    /// The name of the message type.
     pub message: &'static str,
-    /// Its version.
+    /// The message version.
     pub version: i16,
-    /// Where in the body reading stopped.
+    /// The position in the body at which decoding failed.
     pub position: usize,
-    /// Why.
+    /// The cause of the failure.
     pub error: DecodeError,
 }
 
-/// The size of the request that begins with these bytes (size and API key), checked against the API's own limit and
-/// `max_bytes` (`socket.request.max.bytes`).
+/// Returns the size of a request, given its first bytes (the size prefix and API key). The size is checked against the API's own limit and against `max_bytes` (`socket.request.max.bytes`).
 ///
 /// # Errors
-/// If the API is unknown or the size not allowed: the connection is closed.
+/// Fails if the API is unknown or the size is out of range. The caller then closes the connection.
 pub fn request_size(front: [u8; SIZE_BYTES + 2], max_bytes: usize) -> Result<usize, FrameError> {
     let [a, b, c, d, key @ ..] = front;
     let size = checked_size([a, b, c, d], REQUEST_MIN_BYTES, max_bytes)?;
@@ -73,18 +70,18 @@ pub fn request_size(front: [u8; SIZE_BYTES + 2], max_bytes: usize) -> Result<usi
     }
 }
 
-/// Checks a request's size alone, before its API key is there.
+/// Checks a request's size prefix against the minimum size, before the API key has arrived.
 ///
 /// # Errors
-/// If no request is so short: the connection is closed.
+/// Fails if the size is too small for any request. The caller then closes the connection.
 pub fn check_least_size(front: [u8; SIZE_BYTES]) -> Result<(), FrameError> {
     checked_size(front, REQUEST_MIN_BYTES, usize::MAX).map(drop)
 }
 
-/// The size of the response that begins with these bytes.
+/// Returns the size of a response, given its size prefix.
 ///
 /// # Errors
-/// If the size is not allowed.
+/// Fails if the size is out of range.
 pub fn response_size(front: [u8; SIZE_BYTES]) -> Result<usize, FrameError> {
     checked_size(front, size_of::<i32>(), RESPONSE_MAX_BYTES)
 }
@@ -102,26 +99,26 @@ fn place(api: ApiKey, version: i16) -> WireContext {
     WireContext { version, flexible: api.is_flexible(version), nullable: false }
 }
 
-/// Decodes a body. Bytes behind the message are ignored, as Kafka does.
+/// Decodes a message body. Trailing bytes are ignored, as in Kafka.
 ///
 /// Strings and records share memory with `body`.
 ///
 /// # Errors
-/// If the body is not a whole message of that version: the connection is closed.
+/// Fails if the body is not a complete message of that version. The caller then closes the connection.
 ///
 /// # Panics
-/// If the API does not have the version: a header that decoded has one that it has.
+/// Panics if the API does not support `version`. The version from a successfully decoded header is always supported.
 pub fn decode_body<M: Message>(body: Bytes, version: i16) -> Result<M, Malformed> {
     decode(body, version, DECODED_MAX_BYTES)
 }
 
-/// Decodes a request's body, as [`decode_body`], into less memory.
+/// Decodes a request body like [`decode_body`], but with a lower memory limit.
 ///
 /// # Errors
-/// If the body is not a whole request of that version, or names too much: the connection is closed.
+/// Fails if the body is not a complete request of that version, or exceeds the memory limit. The caller then closes the connection.
 ///
 /// # Panics
-/// As [`decode_body`].
+/// Panics if the API does not support `version`.
 pub fn decode_request<R: Request>(body: Bytes, version: i16) -> Result<R, Malformed> {
     decode(body, version, DECODED_REQUEST_MAX_BYTES)
 }
@@ -133,10 +130,10 @@ fn decode<M: Message>(body: Bytes, version: i16, max_heap_bytes: usize) -> Resul
     message.map_err(|error| Malformed { message: M::NAME, version, position: reader.position(), error })
 }
 
-/// Writes a body at that version.
+/// Encodes a message body in the given version.
 ///
 /// # Errors
-/// If the version does not exist or cannot carry the message: a mistake of the caller.
+/// Fails if the version is unsupported or cannot represent the message. Either case is a bug in the caller.
 pub fn write_body<M: Message>(writer: &mut Writer, message: &M, version: i16) -> Result<(), EncodeError> {
     if !M::API.accepts(version) {
         return Err(EncodeError::Version { message: M::NAME, version });
@@ -144,10 +141,10 @@ pub fn write_body<M: Message>(writer: &mut Writer, message: &M, version: i16) ->
     message.write(writer, place(M::API, version))
 }
 
-/// A request's frame, size in front, as slices for one vectored write; its records are not copied.
+/// Encodes a request frame, including the size prefix, as slices for one vectored write. Records are not copied.
 ///
 /// # Errors
-/// If the version does not exist or cannot carry the request.
+/// Fails if the version is unsupported or cannot represent the request.
 pub fn encode_request<R: Request>(
     version: i16,
     correlation_id: i32,
@@ -163,10 +160,10 @@ pub fn encode_request<R: Request>(
     finish(writer)
 }
 
-/// A response's frame, size in front, as slices for one vectored write; its records are not copied.
+/// Encodes a response frame, including the size prefix, as slices for one vectored write. Records are not copied.
 ///
 /// # Errors
-/// If the version does not exist or cannot carry the response.
+/// Fails if the version is unsupported or cannot represent the response.
 pub fn encode_response<R: Response>(
     version: i16,
     correlation_id: i32,
@@ -179,20 +176,20 @@ pub fn encode_response<R: Response>(
     finish(writer)
 }
 
-/// Puts the size in front.
+/// Fills in the size prefix and returns the slices of the frame.
 fn finish(mut writer: Writer) -> Result<Vec<Bytes>, EncodeError> {
     let size = writer.len() - SIZE_BYTES;
     writer.patch_front(i32::try_from(size).map_err(|_| EncodeError::TooLong(size))?);
     Ok(writer.into_chunks())
 }
 
-/// Decodes a response's frame (without its size) into its correlation id and message.
+/// Decodes a response frame (without the size prefix) into its correlation ID and message.
 ///
 /// # Errors
-/// If the frame is not a whole response of that API and version.
+/// Fails if the frame is not a complete response of that API and version.
 ///
 /// # Panics
-/// If the API does not have the version: nothing was asked in it then.
+/// Panics if the API does not support `version`, in which case no request could have been encoded either.
 pub fn decode_response<R: Response>(frame: Bytes, version: i16) -> Result<(i32, R), Malformed> {
     let (correlation_id, body) = header::decode_response_header(frame, R::API, version).map_err(|error| Malformed {
         message: R::NAME,
@@ -257,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_request_unfolds_to_less_than_a_response() {
-        // A topic of two bytes takes more than twenty times as much when it is decoded.
+        // A topic that takes two bytes on the wire is more than twenty times larger when decoded.
         let topics = 2_000_000;
         let mut body = i32::to_be_bytes(topics).to_vec();
         body.resize(4 + 4_000_000, 0);

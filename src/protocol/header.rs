@@ -1,7 +1,6 @@
-//! What stands before a message's body: request headers 1 and 2, response headers 0 and 1.
+//! Request headers (v1 and v2) and response headers (v0 and v1).
 //!
-//! The client id is a classic nullable string in both request headers (KIP-511); header 2 and response header 1 add
-//! tagged fields, none of which is defined.
+//! The client ID is a classic (non-compact) nullable string in both request header versions (KIP-511). Request header v2 and response header v1 add a tagged field section, for which no fields are defined.
 
 use bytes::Bytes;
 
@@ -9,51 +8,50 @@ use super::api::ApiKey;
 use super::primitive::{DecodeError, EncodeError, Reader, Source, WireContext, Writer};
 use super::value::Text;
 
-/// The bytes in front of a request's client id: API key, version, correlation id.
+/// The size of the request header fields before the client ID: API key, version and correlation ID.
 const FIXED_BYTES: usize = 8;
 
 const CLIENT_ID: WireContext = WireContext { version: 1, flexible: false, nullable: true };
 
-/// What a request says before its body.
+/// The header of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The API that is asked.
+    /// The requested API.
     pub api: ApiKey,
     /// The version of the request and of its response.
     pub version: i16,
-    /// The client's number for the request, which the response repeats.
+    /// The client-assigned request ID, which is echoed in the response.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client ID.
     pub client_id: Option<Text>,
 }
 
-/// Why a request cannot be understood; the connection is closed, except where [`HeaderError::Version`] says otherwise.
+/// An error while decoding a request header. The connection is closed, except in the case described at [`HeaderError::Version`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
-    /// The frame holds no whole header.
+    /// The header is truncated or malformed.
     #[error("malformed request header: {0}")]
     Malformed(#[from] DecodeError),
-    /// No such API here.
+    /// The API key is not supported.
     #[error("unknown API key {0}")]
     UnknownApi(i16),
-    /// The API has no such version here. ApiVersions is answered nevertheless: version 0, error UNSUPPORTED_VERSION,
-    /// with the supported versions (KIP-511).
-    #[error("{api} has no version {version} here, but {} to {}", .api.spec().versions.start(), .api.spec().versions.end())]
+    /// The API version is not supported. An ApiVersions request still gets a response, in version 0, with the error UNSUPPORTED_VERSION and the supported versions (KIP-511).
+    #[error("{api} has no version {version} on this broker; supported versions are {} to {}", .api.spec().versions.start(), .api.spec().versions.end())]
     Version {
-        /// The API that is asked.
+        /// The requested API.
         api: ApiKey,
         /// The version that is not supported.
         version: i16,
-        /// The client's number for the request.
+        /// The correlation ID of the request.
         correlation_id: i32,
     },
 }
 
 impl RequestHeader {
-    /// Splits a request's frame (without its size) into header and body.
+    /// Splits a request frame (without the size prefix) into its header and body.
     ///
     /// # Errors
-    /// If the API or version is not supported, or the header is cut short.
+    /// Fails if the API or version is not supported, or the header is truncated.
     pub fn decode(frame: Bytes) -> Result<(Self, Bytes), HeaderError> {
         let mut reader = Reader::new(frame, 0);
         let key = reader.i16()?;
@@ -73,7 +71,7 @@ impl RequestHeader {
     /// Writes the header.
     ///
     /// # Errors
-    /// If the client id is longer than a string may be.
+    /// Fails if the client ID exceeds the maximum string length.
     pub fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
         writer.i16(self.api.key());
         writer.i16(self.version);
@@ -85,17 +83,17 @@ impl RequestHeader {
         Ok(())
     }
 
-    /// How many bytes [`RequestHeader::write`] writes at most.
+    /// Returns an upper bound on the number of bytes that [`RequestHeader::write`] writes.
     #[must_use]
     pub fn max_bytes(&self) -> usize {
         FIXED_BYTES + 2 + self.client_id.as_ref().map_or(0, |id| id.len()) + 1
     }
 }
 
-/// Splits a response's frame (without its size) into correlation id and body.
+/// Splits a response frame (without the size prefix) into its correlation ID and body.
 ///
 /// # Errors
-/// If the header is cut short.
+/// Fails if the header is truncated.
 pub fn decode_response_header(frame: Bytes, api: ApiKey, version: i16) -> Result<(i32, Bytes), DecodeError> {
     let mut reader = Reader::new(frame, 0);
     let correlation_id = reader.i32()?;
@@ -105,7 +103,7 @@ pub fn decode_response_header(frame: Bytes, api: ApiKey, version: i16) -> Result
     Ok((correlation_id, reader.rest()))
 }
 
-/// Writes a response's header.
+/// Writes a response header.
 pub fn write_response_header(writer: &mut Writer, api: ApiKey, version: i16, correlation_id: i32) {
     writer.i32(correlation_id);
     if api.has_flexible_response_header(version) {

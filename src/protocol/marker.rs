@@ -1,4 +1,4 @@
-//! Markers: the control batches that end a transaction in a partition (KIP-98).
+//! Transaction markers: the control batches that end a transaction in a partition (KIP-98).
 
 use bytes::Bytes;
 
@@ -6,38 +6,38 @@ use super::batch::{Attributes, BatchHeader};
 use super::record::{BatchBuilder, NewRecord, Producer, read_records};
 use crate::ids::{ProducerIdentity, Timestamp, TransactionNumber};
 
-/// More than any marker unpacks to.
+/// An upper bound on the decompressed size of a marker.
 const UNPACKED_BYTES_MAX: usize = 1024;
 
-/// The end of a transaction.
+/// A commit or abort marker that ends a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The producer. Its epoch is above that of the transaction's records if the marker fences them.
+    /// The producer ID and epoch. If the marker fences the producer, the epoch is higher than that of the transaction's records.
     pub producer: ProducerIdentity,
-    /// Commit, or else abort.
+    /// `true` for a commit marker, `false` for an abort marker.
     pub commits: bool,
-    /// The transaction, stored as the batch's base sequence. An operator's marker has none.
+    /// The transaction number, stored in the batch's base sequence field. It is `None` in a marker written by an operator.
     pub number: Option<TransactionNumber>,
-    /// The term of the coordinator that sent it.
+    /// The Raft term of the coordinator that sent the marker.
     pub coordinator_epoch: i32,
 }
 
 impl Marker {
-    /// Returns the control batch.
+    /// Encodes the marker as a control batch.
     #[must_use]
     pub fn encode(&self, at: Timestamp) -> Bytes {
         let base_sequence = self.number.map_or(-1, |number| number.0);
         let producer = Producer { id: self.producer.id.0, epoch: self.producer.epoch.0, base_sequence };
         let attributes = Attributes { transactional: true, control: true, ..Attributes::default() };
         let mut batch = BatchBuilder::with_attributes(attributes).producer(producer);
-        // Key and value each begin with their version, 0.
+        // The key and the value each start with a two-byte version, which is 0.
         let key = [0, 0, 0, u8::from(self.commits)];
         let value = [&[0, 0][..], &self.coordinator_epoch.to_be_bytes()].concat();
         batch.push(&NewRecord { timestamp: at.0, key: Some(&key), value: Some(&value), headers: &[] });
         batch.build()
     }
 
-    /// Reads a batch; `None` if it is no marker.
+    /// Decodes a marker from a batch. Returns `None` if the batch is not a transaction marker.
     #[must_use]
     pub fn decode(batch: &Bytes) -> Option<Self> {
         let header = BatchHeader::parse(batch).ok().filter(BatchHeader::is_control)?;

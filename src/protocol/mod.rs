@@ -1,14 +1,14 @@
-//! The Kafka wire codec: bytes to structs and back, for both ends of a connection. See [`frame`] for how to use it.
+//! The Kafka wire protocol codec, for both brokers and clients. See [`frame`] for usage.
 //!
-//! - [`frame`]: whole requests and responses with their size in front, and the size checks.
-//! - [`header`]: what stands before a message's body.
-//! - [`api`]: the one table of APIs and versions. [`error_code`]: the one table of errors.
-//! - [`messages`]: the messages, one declaration each; [`wire`] makes codecs of them.
-//! - [`batch`], [`record`], [`compression`]: the format of record batches (KIP-98). [`record_check`] checks the records.
-//! - [`consumer_protocol`]: what members of classic consumer groups tell each other.
-//! - [`primitive`], [`value`]: bounded reading, writing without copies of records.
+//! - [`frame`] encodes and decodes size-prefixed requests and responses, and enforces size limits.
+//! - [`header`] defines the request and response headers.
+//! - [`api`] is the table of APIs and versions, and [`error_code`] is the table of error codes.
+//! - [`messages`] declares the messages, and [`wire`] generates their encoders and decoders.
+//! - [`batch`], [`record`] and [`compression`] implement the record batch format (KIP-98). [`record_check`] validates the records.
+//! - [`consumer_protocol`] defines the subscriptions and assignments of classic consumer groups.
+//! - [`primitive`] and [`value`] provide bounds-checked reading and zero-copy writing of records.
 //!
-//! Bytes from a peer never make any of this panic, nor allocate by a size that was not checked.
+//! Input from a peer never causes a panic or an allocation of unchecked size.
 
 pub mod api;
 pub mod batch;

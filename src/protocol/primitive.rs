@@ -1,46 +1,45 @@
-//! The primitive types of the wire: a bounded reader over a frame and a writer that splices records in uncopied.
+//! The primitive types of the wire protocol: a bounds-checked frame reader, and a writer that splices in records without copying them.
 //!
-//! Invariants: no read goes past the frame or past the tagged field it is in; no length or count from the wire is
-//! believed before it is compared with the bytes that are left, and all the vectors of one message together stay
-//! within the heap allowance the reader was given. Nothing here panics on any input.
-//! Integers are big-endian; "flexible" versions (KIP-482) use compact lengths (a varint of length + 1, 0 for null).
+//! Invariants: a read never goes past the end of the frame or of the enclosing tagged field. Every length or count from the wire is checked against the remaining bytes before it is used. The vectors of one message together stay within the reader's heap limit. No input causes a panic.
+//!
+//! Integers are big-endian. Flexible versions (KIP-482) use compact lengths: a varint of the length plus 1, or 0 for null.
 
 use bytes::Bytes;
 
 use super::value::{Records, Text};
 
-/// Most tagged fields that one struct may carry; known messages have at most four.
+/// The maximum number of tagged fields in one struct. Known messages have at most four.
 pub const MAX_TAGS: u32 = 256;
-/// Records shorter than this are copied into the frame: a slice of their own would cost more than the copy.
+/// Record slices shorter than this are copied into the frame, because a separate slice would cost more than the copy.
 pub const SPLICE_MIN_BYTES: usize = 512;
 
-/// Why bytes are not the message they should be.
+/// An error while decoding a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The frame, or the tagged field, ends before the value does.
+    /// The frame or tagged field ends in the middle of a value.
     #[error("{missing} bytes are missing")]
     Truncated {
-        /// How many more bytes the value needs.
+        /// The number of additional bytes that the value needs.
         missing: usize,
     },
-    /// More elements are announced than the rest of the frame can hold.
-    #[error("{count} elements of at least {element_bytes} bytes are announced, {remaining} bytes are left")]
+    /// An array declares more elements than the rest of the frame can hold.
+    #[error("an array declares {count} elements of at least {element_bytes} bytes, but only {remaining} bytes remain")]
     Count {
-        /// The announced number of elements.
+        /// The declared number of elements.
         count: usize,
-        /// The smallest possible element.
+        /// The minimum encoded size of an element.
         element_bytes: usize,
-        /// What is left of the frame.
+        /// The number of bytes left in the frame.
         remaining: usize,
     },
     /// The decoded message would take more memory than the reader allows.
     #[error("the decoded message would take more memory than allowed")]
     TooMuchMemory,
-    /// A null where this version has none.
-    #[error("null where this version allows none")]
+    /// A field is null but is not nullable in this version.
+    #[error("a non-nullable field is null")]
     Null,
     /// A string longer than Kafka's limit of 32767 bytes.
-    #[error("a string of {0} bytes is longer than any may be")]
+    #[error("a string of {0} bytes exceeds the maximum length")]
     TextTooLong(usize),
     /// A string that is not UTF-8.
     #[error("a string is not UTF-8")]
@@ -48,98 +47,98 @@ pub enum DecodeError {
     /// A varint of more than 32 bits.
     #[error("a varint is longer than 32 bits")]
     Varint,
-    /// A struct with more tagged fields than any may have.
-    #[error("{0} tagged fields in one struct")]
+    /// A struct has more than the maximum number of tagged fields.
+    #[error("too many tagged fields in one struct: {0}")]
     Tags(u32),
-    /// A known tagged field whose value does not fill its announced size.
-    #[error("tagged field {tag} has {extra} bytes behind its value")]
+    /// The value of a known tagged field is shorter than the field's declared size.
+    #[error("tagged field {tag} has {extra} trailing bytes after its value")]
     TagSize {
         /// The field's tag.
         tag: u32,
-        /// The bytes that are left over.
+        /// The number of trailing bytes.
         extra: usize,
     },
 }
 
-/// Why a message cannot be written at the asked version: always a mistake of the caller.
+/// An error while encoding a message in the requested version. It always indicates a bug in the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    /// The version is not one that this API has.
+    /// The API does not support the version.
     #[error("{message} has no version {version}")]
     Version {
-        /// The message.
+        /// The name of the message type.
         message: &'static str,
-        /// The asked version.
+        /// The requested version.
         version: i16,
     },
-    /// A field has a value that this version cannot carry and that may not be left out silently.
-    #[error("{field} cannot be said in version {version}")]
+    /// A field that is not ignorable has a non-default value, but does not exist in this version.
+    #[error("{field} is not supported in version {version}")]
     Field {
-        /// The field.
+        /// The field name.
         field: &'static str,
-        /// The asked version.
+        /// The requested version.
         version: i16,
     },
     /// A field is null in a version that does not allow it.
     #[error("{field} may not be null in version {version}")]
     Null {
-        /// The field.
+        /// The field name.
         field: &'static str,
-        /// The asked version.
+        /// The requested version.
         version: i16,
     },
-    /// A string, array or frame is longer than its length field can say.
-    #[error("{0} bytes or elements are more than a length field can say")]
+    /// A string, array or frame is too long for its length field.
+    #[error("a length of {0} bytes or elements overflows the length field")]
     TooLong(usize),
 }
 
-/// Where a value stands: the version that is read or written, and whether null is allowed there.
+/// The context in which a value is encoded or decoded: the message version, and whether the value is nullable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WireContext {
     /// The message's version.
     pub version: i16,
-    /// Whether that version is flexible: compact lengths and tagged fields.
+    /// Whether the version is flexible, meaning that it uses compact lengths and tagged fields.
     pub flexible: bool,
     /// Whether the value may be null.
     pub nullable: bool,
 }
 
-/// Where the fields of a message come from: a frame ([`Reader`]), or in tests a generator of valid messages.
+/// A source of message fields: either a frame ([`Reader`]) or, in tests, a generator of valid messages.
 ///
-/// A null is returned only where `at` allows one.
+/// A method returns null only if `at` is nullable.
 pub trait Source: Sized {
-    /// A byte.
+    /// Reads an `INT8`.
     fn i8(&mut self) -> Result<i8, DecodeError>;
-    /// Two bytes.
+    /// Reads an `INT16`.
     fn i16(&mut self) -> Result<i16, DecodeError>;
-    /// Four bytes.
+    /// Reads an `INT32`.
     fn i32(&mut self) -> Result<i32, DecodeError>;
-    /// Eight bytes.
+    /// Reads an `INT64`.
     fn i64(&mut self) -> Result<i64, DecodeError>;
-    /// Eight bytes of IEEE 754.
+    /// Reads a `FLOAT64` (IEEE 754).
     fn f64(&mut self) -> Result<f64, DecodeError> {
         self.i64().map(|bits| f64::from_bits(bits.cast_unsigned()))
     }
-    /// Sixteen bytes, as they are.
+    /// Reads a UUID as 16 raw bytes.
     fn uuid(&mut self) -> Result<[u8; 16], DecodeError>;
-    /// A string.
+    /// Reads a string.
     fn text(&mut self, at: WireContext) -> Result<Option<Text>, DecodeError>;
-    /// Record batches.
+    /// Reads a field of record batches.
     fn records(&mut self, at: WireContext) -> Result<Option<Records>, DecodeError>;
-    /// The length of an array whose elements take at least `element_bytes` here and `element_heap` in memory.
+    /// Reads the length of an array. Each element takes at least `element_bytes` on the wire and `element_heap` in memory.
     fn count(
         &mut self,
         at: WireContext,
         element_bytes: usize,
         element_heap: usize,
     ) -> Result<Option<usize>, DecodeError>;
-    /// Whether a struct that may be null is there.
+    /// Reads whether a nullable struct is present.
     fn present(&mut self, at: WireContext) -> Result<bool, DecodeError>;
-    /// Tagged fields: calls `read` with each tag; `false` from it means that the field is not known.
+    /// Reads the tagged field section, calling `read` for each tag. `read` returns `false` if the tag is unknown.
     fn tags(&mut self, read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>) -> Result<(), DecodeError>;
 }
 
-/// Reads a frame from front to back, within bounds.
+/// A sequential, bounds-checked reader of a frame.
 #[derive(Debug)]
 pub struct Reader {
     frame: Bytes,
@@ -149,19 +148,19 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader of the whole frame that lets the vectors of the message take up to `max_heap_bytes`.
+    /// Creates a reader for `frame` that allows the message's vectors to allocate up to `max_heap_bytes`.
     #[must_use]
     pub fn new(frame: Bytes, max_heap_bytes: usize) -> Self {
         Self { at: 0, end: frame.len(), frame, heap_left: max_heap_bytes }
     }
 
-    /// How many bytes have been read.
+    /// Returns the number of bytes read so far.
     #[must_use]
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// The bytes that have not been read.
+    /// Returns the unread bytes.
     #[must_use]
     pub fn rest(&self) -> Bytes {
         self.frame.slice(self.at..self.end)
@@ -171,7 +170,7 @@ impl Reader {
         self.end - self.at
     }
 
-    /// Moves over `n` bytes and says where they begin.
+    /// Skips `n` bytes and returns their start position.
     #[inline]
     fn skip(&mut self, n: usize) -> Result<usize, DecodeError> {
         if n > self.remaining() {
@@ -193,7 +192,7 @@ impl Reader {
         Ok(self.frame.slice(start..start + n))
     }
 
-    /// An unsigned varint of at most 32 bits (KIP-482).
+    /// Reads an unsigned varint of at most 32 bits (KIP-482).
     #[inline]
     pub fn varint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
@@ -210,7 +209,7 @@ impl Reader {
         Err(DecodeError::Varint)
     }
 
-    /// A length: compact where flexible, else 16 bits for strings and 32 for the rest; negative or 0 is null.
+    /// Reads a length prefix, returning `None` for null. Flexible versions use a compact length, where 0 is null. Other versions use 16 bits for strings and 32 bits for everything else, where a negative value is null.
     #[inline]
     fn length(&mut self, at: WireContext, short: bool) -> Result<Option<usize>, DecodeError> {
         let length = if at.flexible {
@@ -226,7 +225,7 @@ impl Reader {
         Ok(length)
     }
 
-    /// Reads one tagged field whose tag and size have been read; its reader sees no byte behind it.
+    /// Reads the value of a tagged field whose tag and size have already been read. `read` cannot read past the end of the field.
     fn tagged(
         &mut self,
         tag: u32,
@@ -241,7 +240,7 @@ impl Reader {
         let known = read(self, tag)?;
         let field_end = std::mem::replace(&mut self.end, outer_end);
         if !known {
-            assert_eq!(self.at, start, "an unknown tag's bytes are left alone");
+            assert_eq!(self.at, start, "the callback must not consume bytes of an unknown tag");
             self.at = field_end;
         }
         match field_end - self.at {
@@ -324,65 +323,65 @@ impl Source for Reader {
     }
 }
 
-/// Collects a frame: small values in one buffer, records beside it as the slices they are.
+/// Builds a frame. Small values are written to one buffer, and records are kept as separate slices to avoid copying them.
 #[derive(Debug, Default)]
 pub struct Writer {
     buffer: Vec<u8>,
-    /// Slices, each with the place in `buffer` before which it belongs, in order.
+    /// The record slices in order, each with the position in `buffer` at which it is inserted.
     splices: Vec<(usize, Bytes)>,
     spliced_bytes: usize,
 }
 
 impl Writer {
-    /// A writer with room for `bytes` of small values.
+    /// Creates a writer whose buffer for small values has a capacity of `bytes`.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self { buffer: Vec::with_capacity(bytes), ..Self::default() }
     }
 
-    /// All bytes written.
+    /// Returns the total number of bytes written.
     #[must_use]
     pub fn len(&self) -> usize {
         self.buffer.len() + self.spliced_bytes
     }
 
-    /// Whether nothing has been written.
+    /// Returns whether nothing has been written.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bytes as they are.
+    /// Writes raw bytes without a length prefix.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// A byte.
+    /// Writes an `INT8`.
     #[inline]
     pub fn i8(&mut self, value: i8) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// Two bytes.
+    /// Writes an `INT16`.
     #[inline]
     pub fn i16(&mut self, value: i16) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// Four bytes.
+    /// Writes an `INT32`.
     #[inline]
     pub fn i32(&mut self, value: i32) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// Eight bytes.
+    /// Writes an `INT64`.
     #[inline]
     pub fn i64(&mut self, value: i64) {
         self.raw(&value.to_be_bytes());
     }
 
-    /// An unsigned varint.
+    /// Writes an unsigned varint.
     #[inline]
     pub fn varint(&mut self, mut value: u32) {
         while value > 0x7f {
@@ -392,7 +391,7 @@ impl Writer {
         self.buffer.push(value.to_le_bytes()[0]);
     }
 
-    /// The length before a string, array or bytes; `None` is null.
+    /// Writes the length prefix of a string, array or byte field. `None` is encoded as null.
     #[inline]
     fn length(&mut self, at: WireContext, short: bool, length: Option<usize>) -> Result<(), EncodeError> {
         let max = if short { i16::MAX.unsigned_abs().into() } else { i32::MAX.unsigned_abs() };
@@ -411,20 +410,20 @@ impl Writer {
         Ok(())
     }
 
-    /// A string.
+    /// Writes a string, or null.
     pub fn text(&mut self, at: WireContext, text: Option<&str>) -> Result<(), EncodeError> {
         self.length(at, true, text.map(str::len))?;
         self.raw(text.unwrap_or_default().as_bytes());
         Ok(())
     }
 
-    /// The length of an array.
+    /// Writes the length of an array, or null.
     #[inline]
     pub fn count(&mut self, at: WireContext, count: Option<usize>) -> Result<(), EncodeError> {
         self.length(at, false, count)
     }
 
-    /// Record batches, not copied unless they are tiny.
+    /// Writes record batches. Only small slices are copied.
     pub fn records(&mut self, at: WireContext, records: Option<&Records>) -> Result<(), EncodeError> {
         self.length(at, false, records.map(Records::len))?;
         for slice in records.into_iter().flat_map(Records::slices) {
@@ -438,10 +437,10 @@ impl Writer {
         Ok(())
     }
 
-    /// A tagged field: tag, size, and what `write` writes.
+    /// Writes a tagged field: the tag, the size, and the value produced by `write`.
     ///
     /// # Panics
-    /// If `write` splices records in: no message of Kafka's has records in a tagged field.
+    /// Panics if `write` splices in records. No Kafka message has records in a tagged field.
     pub fn tagged(
         &mut self,
         tag: u32,
@@ -450,31 +449,31 @@ impl Writer {
         self.varint(tag);
         let (start, splices) = (self.buffer.len(), self.splices.len());
         write(self)?;
-        assert_eq!(self.splices.len(), splices, "records stand in no tagged field");
+        assert_eq!(self.splices.len(), splices, "a tagged field must not contain records");
         let end = self.buffer.len();
         let size = u32::try_from(end - start).map_err(|_| EncodeError::TooLong(end - start))?;
         self.varint(size);
-        // The size is known only now: it goes in front of the value.
+        // The size is only known after the value is written, so rotate it to the front of the value.
         let size_bytes = self.buffer.len() - end;
         self.buffer[start..].rotate_right(size_bytes);
         Ok(())
     }
 
-    /// Writes over four bytes at the very front.
+    /// Overwrites the first four bytes with `value`.
     ///
     /// # Panics
-    /// If fewer have been written.
+    /// Panics if fewer than four bytes have been written.
     pub fn patch_front(&mut self, value: i32) {
         self.buffer[..4].copy_from_slice(&value.to_be_bytes());
     }
 
-    /// Everything written, in one piece.
+    /// Returns the written bytes as one contiguous buffer.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         if self.splices.is_empty() { self.buffer.into() } else { self.into_chunks().concat().into() }
     }
 
-    /// Everything written, in order, as slices for one vectored write.
+    /// Returns the written bytes, in order, as slices for one vectored write.
     #[must_use]
     pub fn into_chunks(self) -> Vec<Bytes> {
         let mut chunks = Vec::with_capacity(self.splices.len() * 2 + 1);

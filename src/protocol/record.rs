@@ -1,56 +1,54 @@
-//! The records inside a version 2 batch: reading them, and building batches of them.
+//! Parses the records in a version 2 batch, and builds batches from records.
 //!
-//! The broker reads records to find one by its time, and those of group coordinators. Produce checks their framing, and
-//! Fetch looks at nothing. Reading is lazy. Counts and lengths are trusted only once the bytes are there.
+//! The broker parses records for timestamp lookups and to read the group coordinators' logs. Produce only validates the record framing, and Fetch does not parse records at all. Parsing is lazy. Counts and lengths are checked against the available bytes before they are used.
 
 use bytes::{Buf, BufMut, Bytes};
 
 use super::batch::{Attributes, BatchError, BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, RecordError, stamp_crc};
 use super::compression::{Compression, CompressionError};
 
-/// Why a batch's records cannot be read.
+/// An error while reading the records of a batch.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The header is not that of a version 2 batch.
+    /// The header is not a valid version 2 batch header.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// The records cannot be decompressed within the bound.
+    /// The records cannot be decompressed within the size limit.
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// A record's framing is wrong.
+    /// A record is malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
 }
 
-/// One record of a batch. Key, value and headers share the memory of the (decompressed) batch: copy what is kept.
+/// One record of a batch. The key, value and headers share memory with the (decompressed) batch, so copy them if they are kept for long.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The record's offset.
     pub offset: i64,
-    /// Its timestamp, milliseconds: the client's, or the broker's where the batch says so.
+    /// The timestamp in milliseconds. It is set by the producer, or by the broker if the batch uses `LogAppendTime`.
     pub timestamp: i64,
-    /// Its key.
+    /// The record key.
     pub key: Option<Bytes>,
-    /// Its value; none is a tombstone.
+    /// The record value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers, in order.
+    /// The record headers, in order.
     pub headers: Vec<Header>,
 }
 
-/// A record's header.
+/// A record header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The name: UTF-8 by agreement of the clients, which no broker checks.
+    /// The header name. It is UTF-8 by convention, but brokers do not validate it.
     pub key: Bytes,
-    /// The value.
+    /// The header value.
     pub value: Option<Bytes>,
 }
 
-/// The records of a whole batch, decompressed into at most `max_bytes`. The CRC is not checked.
+/// Returns an iterator over the records of a complete batch, decompressing at most `max_bytes`. The CRC is not checked.
 ///
 /// # Errors
-/// If the header is not that of a version 2 batch, or the records do not decompress within the limit. Each record's own
-/// errors come with the record; nothing follows an error.
+/// Fails if the header is not a valid version 2 batch header, or the records cannot be decompressed within the limit. Errors in individual records are yielded by the iterator, which ends after the first error.
 pub fn read_records(batch: &Bytes, max_bytes: usize) -> Result<Records, ReadError> {
     let header = BatchHeader::parse(batch)?;
     if header.magic != MAGIC {
@@ -73,7 +71,7 @@ pub struct Records {
 }
 
 impl Records {
-    /// The batch's header.
+    /// Returns the batch header.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
@@ -108,7 +106,7 @@ fn read_record(plain: &mut Bytes, header: &BatchHeader) -> Result<Record, Record
     let key = get_bytes(&mut body)?;
     let value = get_bytes(&mut body)?;
     let count = get_length(&mut body)?;
-    // Each header takes two bytes at least, so the count cannot make this grow past the record.
+    // Each header takes at least two bytes, so cap the capacity by the record size instead of trusting the count.
     let mut headers = Vec::with_capacity(count.min(body.len() / 2));
     for _ in 0..count {
         let key = get_bytes(&mut body)?.ok_or(RecordError::Length(-1))?;
@@ -125,31 +123,31 @@ fn read_record(plain: &mut Bytes, header: &BatchHeader) -> Result<Record, Record
     Ok(Record { offset: header.base_offset.saturating_add(i64::from(offset_delta)), timestamp, key, value, headers })
 }
 
-/// What a record's framing says, and nothing of what the record holds.
+/// The metadata of a record, without its key, value or headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Framing {
-    /// Its timestamp minus the batch's base timestamp.
+    /// The timestamp, relative to the batch's base timestamp.
     pub timestamp_delta: i64,
-    /// Its offset minus the batch's base offset.
+    /// The offset, relative to the batch's base offset.
     pub offset_delta: i32,
-    /// Whether it has a key.
+    /// Whether the record has a key.
     pub has_key: bool,
 }
 
-/// Splits the first record off. Returns its bytes without the length in front, and all bytes behind it.
+/// Splits off the first record. Returns the record without its length prefix, and the remaining bytes.
 ///
 /// # Errors
-/// [`RecordError::CutShort`] if it is not all there; what is wrong with its length.
+/// Returns [`RecordError::CutShort`] if the record is truncated, or another error if its length prefix is invalid.
 pub fn split(records: &[u8]) -> Result<(&[u8], &[u8]), RecordError> {
     let mut cursor = records;
     let size = get_length(&mut cursor)?;
     cursor.split_at_checked(size).ok_or(RecordError::CutShort)
 }
 
-/// Checks the framing of a record, whose bytes come without the length in front.
+/// Validates the framing of a record. `body` is the record without its length prefix.
 ///
 /// # Errors
-/// What is wrong with the framing.
+/// Fails if the record is malformed.
 pub fn check_framing(mut body: impl Buf) -> Result<Framing, RecordError> {
     let size = body.remaining();
     let body = &mut body;
@@ -159,7 +157,7 @@ pub fn check_framing(mut body: impl Buf) -> Result<Framing, RecordError> {
     let has_key = skip_bytes(body, Nullable::Yes)?;
     skip_bytes(body, Nullable::Yes)?;
     for _ in 0..get_length(body)? {
-        // Ends with the body at the latest: each header takes bytes or fails.
+        // A huge header count is harmless, because each iteration either consumes bytes or fails.
         skip_bytes(body, Nullable::No)?;
         skip_bytes(body, Nullable::Yes)?;
     }
@@ -167,25 +165,25 @@ pub fn check_framing(mut body: impl Buf) -> Result<Framing, RecordError> {
     if body.has_remaining() { Err(RecordError::Size(size)) } else { Ok(framing) }
 }
 
-/// What compaction needs to know of a record.
+/// The fields of a record that compaction needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Keyed<'a> {
-    /// The whole record, with the length in front.
+    /// The whole encoded record, including its length prefix.
     pub bytes: &'a [u8],
-    /// Its timestamp minus the batch's base timestamp.
+    /// The timestamp, relative to the batch's base timestamp.
     pub timestamp_delta: i64,
-    /// Its offset minus the batch's base offset.
+    /// The offset, relative to the batch's base offset.
     pub offset_delta: i32,
-    /// Its key.
+    /// The record key.
     pub key: Option<&'a [u8]>,
-    /// Whether it has no value.
+    /// Whether the record value is null.
     pub is_tombstone: bool,
 }
 
-/// Takes the first of these records.
+/// Parses the first record in `records` and advances the slice past it.
 ///
 /// # Errors
-/// What is wrong with it, up to its value's end.
+/// Fails if the record is malformed. Record headers are not validated.
 pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<Keyed<'a>, RecordError> {
     let (mut body, rest) = split(records)?;
     let bytes = &records[..records.len() - rest.len()];
@@ -203,10 +201,10 @@ pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<Keyed<'a>, RecordError> 
     Ok(Keyed { bytes, timestamp_delta, offset_delta, key, is_tombstone })
 }
 
-/// Returns the same records with offset deltas that count from 0, for a client that has not numbered them.
+/// Returns a copy of `records` with consecutive offset deltas starting at 0. This supports clients that do not set offset deltas.
 ///
 /// # Errors
-/// What is wrong with a record.
+/// Fails if a record is malformed.
 pub fn renumbered(mut records: &[u8]) -> Result<Vec<u8>, RecordError> {
     let mut out = Vec::with_capacity(records.len() + records.len() / 8);
     for delta in 0.. {
@@ -219,6 +217,7 @@ pub fn renumbered(mut records: &[u8]) -> Result<Vec<u8>, RecordError> {
         get_varlong(&mut body)?;
         let front = &record[..record.len() - body.len()];
         get_varint(&mut body)?;
+
         put_varint(&mut out, i64::try_from(front.len() + varint_bytes(delta) + body.len()).expect("a length fits"));
         out.extend_from_slice(front);
         put_varint(&mut out, delta);
@@ -242,7 +241,7 @@ fn skip(body: &mut impl Buf, bytes: usize) -> Result<(), RecordError> {
     Ok(())
 }
 
-/// Skips a field. Returns whether it is there, even if empty.
+/// Skips a length-prefixed field. Returns `false` if the field is null, and `true` otherwise, even if it is empty.
 fn skip_bytes(body: &mut impl Buf, nullable: Nullable) -> Result<bool, RecordError> {
     match get_varint(body)? {
         -1 if nullable == Nullable::Yes => Ok(false),
@@ -274,7 +273,7 @@ fn get_varlong(body: &mut impl Buf) -> Result<i64, RecordError> {
     Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
 }
 
-/// A number in groups of seven bits, the lowest first; the top bit says that more follows.
+/// Reads an unsigned varint: groups of seven bits, least significant first, with the top bit as the continuation flag.
 fn get_unsigned(body: &mut impl Buf, bits: u32) -> Result<u64, RecordError> {
     let mut value = 0;
     for shift in (0..bits).step_by(7) {
@@ -315,31 +314,31 @@ fn put_varint(out: &mut Vec<u8>, value: i64) {
     put_unsigned(out, zigzag(value));
 }
 
-/// The producer that a batch belongs to.
+/// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// Its id.
+    /// The producer ID.
     pub id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i16,
-    /// The sequence of the batch's first record.
+    /// The sequence number of the batch's first record.
     pub base_sequence: i32,
 }
 
-/// What [`BatchBuilder::push`] takes: one record, borrowed.
+/// A borrowed record to pass to [`BatchBuilder::push`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NewRecord<'a> {
-    /// Milliseconds since the Unix epoch.
+    /// The timestamp, in milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// The key.
+    /// The record key.
     pub key: Option<&'a [u8]>,
-    /// The value; none is a tombstone.
+    /// The record value, or `None` for a tombstone.
     pub value: Option<&'a [u8]>,
-    /// Names and values of the headers.
+    /// The record headers, as name and value pairs.
     pub headers: &'a [(&'a str, Option<&'a [u8]>)],
 }
 
-/// Builds one version 2 batch, from offset 0, as a client sends it.
+/// Builds a version 2 batch with base offset 0, as a client would send it.
 #[derive(Debug)]
 pub struct BatchBuilder {
     attributes: Attributes,
@@ -347,18 +346,18 @@ pub struct BatchBuilder {
     base_timestamp: i64,
     max_timestamp: i64,
     count: i32,
-    /// Room for the header, then the records as they are before compression.
+    /// Space reserved for the header, followed by the uncompressed records.
     bytes: Vec<u8>,
 }
 
 impl BatchBuilder {
-    /// An empty batch whose records will be compressed by `compression`.
+    /// Creates a builder for a batch that is compressed with `compression`.
     #[must_use]
     pub fn new(compression: Compression) -> Self {
         Self::with_attributes(Attributes { compression, ..Attributes::default() })
     }
 
-    /// An empty batch with the given attributes.
+    /// Creates a builder for a batch with the given attributes.
     #[must_use]
     pub fn with_attributes(attributes: Attributes) -> Self {
         Self {
@@ -371,14 +370,14 @@ impl BatchBuilder {
         }
     }
 
-    /// Makes it a batch of an idempotent producer.
+    /// Sets the producer ID, epoch and base sequence of an idempotent producer.
     #[must_use]
     pub const fn producer(mut self, producer: Producer) -> Self {
         self.producer = Some(producer);
         self
     }
 
-    /// Sets memory aside for a batch of that many bytes before compression.
+    /// Reserves memory for a batch with a total uncompressed size of `bytes`.
     pub fn reserve(&mut self, bytes: usize) {
         self.bytes.reserve(bytes.saturating_sub(self.bytes.len()));
     }
@@ -386,22 +385,22 @@ impl BatchBuilder {
     /// Adds a record.
     ///
     /// # Panics
-    /// When a record's field is larger than 2 GiB.
+    /// Panics if a field of the record is larger than 2 GiB.
     pub fn push(&mut self, record: &NewRecord<'_>) {
         self.push_with(record, record.headers.iter().map(|(name, value)| (name.as_bytes(), *value)));
     }
 
-    /// Adds a record that was read, whose headers' names may be any bytes. Its offset is not used.
+    /// Adds a record that was read from another batch. Its header names need not be UTF-8, and its offset is ignored.
     ///
     /// # Panics
-    /// When a record's field is larger than 2 GiB.
+    /// Panics if a field of the record is larger than 2 GiB.
     pub fn push_record(&mut self, record: &Record) {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
         self.push_with(&NewRecord { timestamp: record.timestamp, key, value, headers: &[] }, headers);
     }
 
-    /// Adds a record with these headers in the place of its own.
+    /// Adds a record, using `headers` instead of `record.headers`.
     fn push_with<'a>(
         &mut self,
         record: &NewRecord<'_>,
@@ -419,6 +418,7 @@ impl BatchBuilder {
             + field_bytes(record.value)
             + varint_bytes(length(headers.len()))
             + headers.clone().map(|(name, value)| field_bytes(Some(name)) + field_bytes(value)).sum::<usize>();
+
         put_varint(&mut self.bytes, length(size));
         self.bytes.put_u8(0);
         put_varint(&mut self.bytes, timestamp_delta);
@@ -433,22 +433,22 @@ impl BatchBuilder {
         self.count += 1;
     }
 
-    /// Number of records so far.
+    /// Returns the number of records added so far.
     #[must_use]
     pub const fn count(&self) -> i32 {
         self.count
     }
 
-    /// Bytes of the batch so far, before compression.
+    /// Returns the current uncompressed size of the batch.
     #[must_use]
     pub const fn size_bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The batch, compressed and with its CRC.
+    /// Compresses the records, computes the CRC, and returns the finished batch.
     ///
     /// # Panics
-    /// Without a record (no such batch exists), or past 2 GiB.
+    /// Panics if the batch is empty, which the format does not allow, or larger than 2 GiB.
     #[must_use]
     pub fn build(self) -> Bytes {
         assert!(self.count > 0, "a batch has at least one record");
@@ -458,6 +458,7 @@ impl BatchBuilder {
             bytes.truncate(HEADER_BYTES);
             bytes.extend_from_slice(&packed);
         }
+
         let producer = self.producer.unwrap_or(Producer { id: -1, epoch: -1, base_sequence: -1 });
         let header = BatchHeader {
             base_offset: 0,

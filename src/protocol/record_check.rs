@@ -1,7 +1,6 @@
-//! Checks the records of a client's batch, so that no batch is stored that consumers cannot read.
+//! Validates the records of a client batch, so that the broker never stores a batch that consumers cannot read.
 //!
-//! No record is kept. Compressed records are unpacked piece by piece into a window, so that only the codec and the
-//! window take memory, however long the records are.
+//! Records are not retained. Compressed records are streamed through a fixed-size window, so only the codec and the window use memory, regardless of the size of the records.
 
 use std::io::{self, Read};
 
@@ -11,19 +10,19 @@ use super::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordError, check_cli
 use super::compression::{Compression, CompressionError};
 use super::record::{Framing, check_framing, get_length, split};
 
-/// The size of the window, which is less for a small batch.
+/// The maximum size of the decompression window. Small batches use a smaller window.
 const WINDOW_BYTES: usize = 64 << 10;
 const WINDOW_PER_PACKED_BYTE: usize = 8;
-/// The smallest window, with room for a record's length.
+/// The minimum window size, which is large enough for a record's length prefix.
 const WINDOW_BYTES_MIN: usize = 16;
 
-/// The most that a batch may unpack to in [`check_client_batch`].
+/// The maximum decompressed batch size that [`check_client_batch`] accepts.
 const UNPACKED_MAX: usize = 64 << 20;
 
-/// Checks a client's whole batch: all that [`check_client_header`] does, and the framing of all its records.
+/// Fully validates a client batch: runs [`check_client_header`] and then checks the framing of every record.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// Returns the error of the first check that fails.
 pub fn check_client_batch(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = check_client_header(bytes)?;
     let (mut index, mut misplaced) = (0, None);
@@ -39,16 +38,15 @@ pub fn check_client_batch(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     }
 }
 
-/// Checks the framing of all records of a whole batch, and calls `each` with every record's.
+/// Validates the framing of every record in a complete batch, and calls `each` with the metadata of each record.
 ///
-/// Lengths must fit, the number of records must be the header's, and nothing may be behind the last. They may unpack to
-/// `max_bytes`. Returns how many bytes they take unpacked.
+/// All lengths must be consistent, the record count must match the header, and no bytes may follow the last record. Compressed records may decompress to at most `max_bytes`. Returns the uncompressed size of the records.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// Returns the error of the first check that fails.
 ///
 /// # Panics
-/// When the slice is shorter than a header.
+/// Panics if the slice is shorter than a header.
 pub fn check_records(
     header: &BatchHeader,
     batch: &[u8],
@@ -62,6 +60,7 @@ pub fn check_records(
         let behind = walked.walk(records, true, &mut each)?;
         return if behind.is_empty() { Ok(records.len()) } else { Err(BatchError::TrailingInBatch(behind.len())) };
     }
+
     let failed = |error| BatchError::from(codec.failed(error, max_bytes));
     let mut source = Counted { source: codec.unpack(records, max_bytes)?, bytes: 0 };
     let window = records.len().saturating_mul(WINDOW_PER_PACKED_BYTE).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
@@ -74,6 +73,7 @@ pub fn check_records(
         if walked.next == walked.count && (read == 0 || rest > 0) {
             return if rest == 0 { Ok(source.bytes) } else { Err(BatchError::TrailingInBatch(rest)) };
         }
+
         window.copy_within(filled - rest..filled, 0);
         filled = rest;
         if filled == window.len() {
@@ -90,7 +90,7 @@ pub fn check_records(
     }
 }
 
-/// A source that counts the bytes that are read from it.
+/// A reader that counts the bytes read through it.
 struct Counted<R> {
     source: R,
     bytes: usize,
@@ -104,14 +104,14 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
-/// How many of a batch's records have been checked.
+/// Validates the records of a batch in order and tracks how many have been checked.
 struct Walked {
     next: i32,
     count: i32,
 }
 
 impl Walked {
-    /// Checks the complete records, and returns the bytes behind them. If `is_all`, an incomplete record is an error.
+    /// Validates the complete records in `records` and returns the remaining bytes. If `is_all` is set, no more input follows, so an incomplete record is an error.
     fn walk<'a>(
         &mut self,
         mut records: &'a [u8],
@@ -131,14 +131,14 @@ impl Walked {
         Ok(records)
     }
 
-    /// Checks one record that is longer than the window.
+    /// Validates one record that is larger than the window.
     fn pass<R: Read>(&mut self, record: &mut Long<'_, R>) -> Result<Framing, BatchError> {
         let wrong = |error| BatchError::Record { index: self.next, error };
         let mut front = &record.window[..record.filled];
         record.left = get_length(&mut front).map_err(wrong)?;
         record.at = record.filled - front.len();
         let framing = check_framing(&mut *record).map_err(wrong)?;
-        // The batch may have ended inside of a field that was skipped.
+        // The batch may have ended in the middle of a skipped field.
         if record.ended.is_some() {
             return Err(wrong(RecordError::CutShort));
         }
@@ -147,13 +147,13 @@ impl Walked {
     }
 }
 
-/// A record that passes through the window.
+/// A record that is larger than the window and is streamed through it.
 struct Long<'a, R> {
     source: &'a mut R,
     window: &'a mut [u8],
     at: usize,
     filled: usize,
-    /// How many bytes are left of the record, from `at` on.
+    /// The number of bytes left in the record, starting at `at`.
     left: usize,
     /// Set when the source has ended or failed.
     ended: Option<io::Result<()>>,
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn records_of_every_size_are_seen_through_every_codec() {
-        // Around the window's size, and far past it.
+        // Use record sizes close to the window size and far above it.
         let sizes = [0, 1, 70, WINDOW_BYTES - 100, 9, WINDOW_BYTES - 8, 5 * WINDOW_BYTES, 3, WINDOW_BYTES, 200];
         for codec in Compression::ALL {
             let mut builder = BatchBuilder::new(codec);
@@ -219,7 +219,7 @@ mod tests {
             let batch = builder.build();
             let header = BatchHeader::parse(&batch).expect("a header");
             let mut seen = Vec::new();
-            check_records(&header, &batch, plain_bytes, |record| seen.push(record)).expect("all is well");
+            check_records(&header, &batch, plain_bytes, |record| seen.push(record)).expect("the records are valid");
             let wanted =
                 (0..10).map(|n| Framing { timestamp_delta: -i64::from(n), offset_delta: n, has_key: n % 2 == 0 });
             assert_eq!(seen, wanted.collect::<Vec<_>>(), "{codec}");

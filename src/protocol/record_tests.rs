@@ -66,7 +66,7 @@ proptest! {
             check_client_batch(&batch).is_ok()
         };
         let read: Result<Vec<_>, _> = read_records(&Bytes::from(batch), 1 << 20).unwrap().collect();
-        prop_assert!(!walked || read.is_ok(), "what produce lets in, consumers can read");
+        prop_assert!(!walked || read.is_ok(), "consumers must be able to read every batch that Produce accepts");
     }
 
     #[test]
@@ -84,7 +84,7 @@ proptest! {
 #[test]
 fn a_million_headers_in_a_few_bytes_allocate_nothing() {
     let mut batch = build(Compression::None, &[(0, None, None, vec![])]).to_vec();
-    // The header count is the record's last byte: claim i32::MAX of them in a record made longer by four bytes.
+    // The header count is the record's last byte. Replace it with i32::MAX, which makes the record four bytes longer.
     batch.pop();
     put_varint(&mut batch, i64::from(i32::MAX));
     let grown = i32::try_from(batch.len() - LENGTH_OVERHEAD).unwrap();

@@ -1,7 +1,6 @@
-//! The two values of the wire that share memory with the frame they came in: text and record batches.
+//! The two wire types that share memory with the frame they were decoded from: strings and record batches.
 //!
-//! Both pin their whole frame for as long as they live: what is kept after the request is answered must be copied
-//! ([`Text::detached`]). Invariant: the bytes of a [`Text`] are UTF-8; every way to make one checks it.
+//! Both types keep their whole frame alive, so a value that outlives its request must be copied ([`Text::detached`]). Invariant: a [`Text`] always holds valid UTF-8, which every constructor ensures.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -11,42 +10,42 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
-/// A string that shares memory with its frame; cloning it costs no copy.
+/// A string that shares memory with its frame. Cloning it does not copy the bytes.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Text(Bytes);
 
 impl Text {
-    /// The bytes as text, or `None` when they are not UTF-8.
+    /// Wraps `bytes` as a string. Returns `None` if they are not valid UTF-8.
     #[must_use]
     pub fn from_utf8(bytes: Bytes) -> Option<Self> {
         std::str::from_utf8(&bytes).is_ok().then_some(Self(bytes))
     }
 
-    /// Text that lives as long as the program.
+    /// Wraps a static string without copying it.
     #[must_use]
     pub fn from_static(text: &'static str) -> Self {
         Self(Bytes::from_static(text.as_bytes()))
     }
 
-    /// The text.
+    /// Returns the contents as a string slice.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.0).expect("checked when the text was made")
+        std::str::from_utf8(&self.0).expect("the text was validated on construction")
     }
 
-    /// The number of bytes. (That of `str` would be slower: [`Text::as_str`] checks all bytes again.)
+    /// Returns the length in bytes. This is faster than `str::len` via [`Text::as_str`], which revalidates the UTF-8.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether it has no bytes.
+    /// Returns whether the string is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// A copy that no longer pins the frame.
+    /// Returns a copy that does not keep the frame alive.
     #[must_use]
     pub fn detached(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))
@@ -67,7 +66,7 @@ impl AsRef<str> for Text {
     }
 }
 
-/// Hash, order and equality are those of `str` (for UTF-8 the order of bytes is the order of text).
+/// Hashing, ordering and equality match those of `str`, which also compares UTF-8 byte by byte.
 impl Borrow<str> for Text {
     fn borrow(&self) -> &str {
         self.as_str()
@@ -128,35 +127,35 @@ impl fmt::Debug for Text {
     }
 }
 
-/// Record batches as they lie on the wire: one slice after a decode, as many as the log's files gave for a reply.
+/// Record batches in wire format. A decoded value has one slice, while a response may have several slices of log segment files.
 ///
-/// Equality is that of the bytes, however they are cut.
+/// Equality compares the bytes, regardless of how they are split into slices.
 #[derive(Clone, Default)]
 pub struct Records {
-    // One slice is the usual case and costs no allocation.
+    // The first slice is stored inline, so that the common single-slice case needs no allocation.
     first: Bytes,
     more: Vec<Bytes>,
 }
 
 impl Records {
-    /// The number of bytes.
+    /// Returns the total length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.slices().map(Bytes::len).sum()
     }
 
-    /// Whether there is no byte.
+    /// Returns whether the total length is zero.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.slices().all(Bytes::is_empty)
     }
 
-    /// The slices in order.
+    /// Returns the slices in order.
     pub fn slices(&self) -> impl Iterator<Item = &Bytes> {
         std::iter::once(&self.first).chain(&self.more)
     }
 
-    /// All bytes in one slice; copies only when there are several.
+    /// Returns all bytes as one buffer. This copies only if there are several slices.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         if self.more.is_empty() {

@@ -1,10 +1,13 @@
-//! How one declaration of a message becomes its struct, its decoder and its encoder.
+//! Generates the struct, decoder and encoder of a message from a single declaration.
 //!
-//! [`Wire`] is a type that stands in a message; `message!` implements it for structs from a table of fields. A field
-//! is written `name: Type [versions]` and then, in any order but once each:
-//! `[null versions]` (null is allowed there), `[tag n]` (a tagged field, KIP-482), `[or value]` (its default when that
-//! is not the type's), `[ignorable]` (left out silently in versions that lack it; else only its default may be).
-//! Tagged fields stand in ascending order of their tags. Nesting is as deep as the declarations, which do not recurse.
+//! [`Wire`] is implemented by every type that can appear in a message. `message!` implements it for a struct from a list of fields. A field is declared as `name: Type [versions]`, followed by any of these attributes, in any order and at most once each:
+//!
+//! - `[null versions]`: the versions in which the field is nullable.
+//! - `[tag n]`: the field is a tagged field (KIP-482).
+//! - `[or value]`: the default value, if it differs from the type's default.
+//! - `[ignorable]`: the field is silently dropped in versions that do not have it. Without this attribute, a non-default value is an error in those versions.
+//!
+//! Tagged fields must be declared in ascending tag order. Declarations are not recursive, so the nesting depth is bounded.
 
 use bytes::Bytes;
 
@@ -14,40 +17,40 @@ use super::primitive::{DecodeError, EncodeError, Source, WireContext, Writer};
 use super::value::{Records, Text};
 use crate::ids::TopicId;
 
-/// A value that stands in a message.
+/// A value that can appear in a message.
 pub trait Wire: Sized {
-    /// The fewest bytes that a value takes there.
+    /// Returns the minimum encoded size of a value in the context `at`.
     fn min_bytes(at: WireContext) -> usize;
-    /// Takes a value from the source.
+    /// Reads a value from `source`.
     fn read<S: Source>(source: &mut S, at: WireContext) -> Result<Self, DecodeError>;
     /// Writes the value.
     fn write(&self, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError>;
-    /// Whether the value is null.
+    /// Returns whether the value is null.
     fn is_null(&self) -> bool {
         false
     }
-    /// Sets the field `throttle_time_ms`, if that version of the value has one.
+    /// Sets the `throttle_time_ms` field, if the value has one in the given version.
     fn set_throttle(&mut self, _version: i16, _ms: i32) {}
 }
 
-/// A value whose absence has an encoding of its own, so that an `Option` of it stands in messages too.
+/// A type with a null encoding, so that an `Option` of it can also appear in messages.
 pub trait Nullable: Sized {
-    /// The fewest bytes that a value or null takes there.
+    /// Returns the minimum encoded size of a value or null in the context `at`.
     fn nullable_min_bytes(at: WireContext) -> usize;
-    /// Takes a value or null; null only where `at` allows it.
+    /// Reads a value or null. Null is accepted only if `at` is nullable.
     fn read_nullable<S: Source>(source: &mut S, at: WireContext) -> Result<Option<Self>, DecodeError>;
     /// Writes the value, or null.
     fn write_nullable(value: Option<&Self>, writer: &mut Writer, at: WireContext) -> Result<(), EncodeError>;
 }
 
-/// What a declaration says about a field besides its type and default.
+/// The declared properties of a message field, other than its type and default.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
-    /// The name, for errors.
+    /// The field name, used in error messages.
     pub name: &'static str,
-    /// First and last version that has the field.
+    /// The first and last version that have the field.
     pub versions: (i16, i16),
-    /// First and last version that allows null.
+    /// The first and last version in which the field is nullable.
     pub null: Option<(i16, i16)>,
     /// The tag of a tagged field.
     pub tag: Option<u32>,
@@ -56,21 +59,21 @@ pub struct Field {
 }
 
 impl Field {
-    /// Whether that version has the field.
+    /// Returns whether the field exists in `version`.
     #[must_use]
     #[inline]
     pub const fn is_in(&self, version: i16) -> bool {
         version >= self.versions.0 && version <= self.versions.1
     }
 
-    /// Whether that version has the field, untagged.
+    /// Returns whether the field exists in `version` and is not tagged.
     #[must_use]
     #[inline]
     pub const fn is_plain_in(&self, version: i16) -> bool {
         self.tag.is_none() && self.is_in(version)
     }
 
-    /// The place of the field's value.
+    /// Returns the context for the field's value, which is `at` with the field's own nullability.
     #[must_use]
     #[inline]
     pub const fn at(&self, at: WireContext) -> WireContext {
@@ -81,7 +84,7 @@ impl Field {
         WireContext { nullable, ..at }
     }
 
-    /// Checks that the version can carry the value, then writes it if the version has it untagged.
+    /// Checks that the version can represent `value`, and writes it if the field exists in that version and is not tagged.
     #[inline]
     pub fn write_plain<T: Wire>(
         &self,
@@ -107,17 +110,17 @@ impl Field {
     }
 }
 
-/// A whole message: the body of a request or a response.
+/// A top-level message: the body of a request or a response.
 pub trait Message: Wire + Default + PartialEq + std::fmt::Debug {
-    /// The API it belongs to, which gives its versions.
+    /// The API that the message belongs to, which determines its versions.
     const API: ApiKey;
-    /// Its name, for errors.
+    /// The message name, used in error messages.
     const NAME: &'static str;
 }
 
 /// A request.
 pub trait Request: Message {
-    /// What answers it.
+    /// The response type for this request.
     type Response: Response;
 }
 
@@ -178,7 +181,7 @@ impl Wire for f64 {
     }
 }
 
-/// Any byte but 0 is true, as for Kafka.
+/// As in Kafka, any nonzero byte decodes as `true`.
 impl Wire for bool {
     fn min_bytes(_: WireContext) -> usize {
         1
@@ -269,7 +272,7 @@ impl Nullable for Records {
     }
 }
 
-/// Bytes whose form is not the protocol's business.
+/// An opaque byte string that the codec does not interpret.
 impl Nullable for Bytes {
     fn nullable_min_bytes(at: WireContext) -> usize {
         if at.flexible { 1 } else { 4 }
@@ -330,7 +333,7 @@ impl<T: Nullable> Wire for Option<T> {
     }
 }
 
-/// `Wire` for a type that cannot be null, through its nullable form.
+/// Implements `Wire` for a non-nullable type in terms of its `Nullable` implementation.
 macro_rules! never_null {
     ([$($generic:tt)*] $type:ty) => {
         impl<$($generic)*> Wire for $type {
@@ -356,7 +359,7 @@ never_null!([] Text);
 never_null!([] Bytes);
 never_null!([T: Wire] Vec<T>);
 
-/// First and last version of a range written `3..` or `3..=5`.
+/// Converts a range such as `3..` or `3..=5` to a pair of first and last version.
 macro_rules! versions {
     ($first:literal ..) => {
         ($first, i16::MAX)
@@ -366,7 +369,7 @@ macro_rules! versions {
     };
 }
 
-/// Finds one attribute among the bracketed ones of a field.
+/// Extracts one attribute from a field's bracketed attributes, or yields its default.
 macro_rules! attribute {
     (null [null $($range:tt)+] $($rest:tt)*) => { Some($crate::protocol::wire::versions!($($range)+)) };
     (tag [tag $tag:literal] $($rest:tt)*) => { Some($tag) };
@@ -379,7 +382,7 @@ macro_rules! attribute {
     (or) => { Default::default() };
 }
 
-/// What the declaration of one field says.
+/// Builds the `Field` descriptor from a field declaration.
 macro_rules! field {
     ($name:ident [$($range:tt)+] $($attribute:tt)*) => {
         $crate::protocol::wire::Field {
@@ -392,7 +395,7 @@ macro_rules! field {
     };
 }
 
-/// [`Wire::set_throttle`], if this is the field for it.
+/// Generates [`Wire::set_throttle`] for the `throttle_time_ms` field, and nothing for any other field.
 macro_rules! throttle {
     (throttle_time_ms $($range:tt)+) => {
         fn set_throttle(&mut self, version: i16, ms: i32) {
@@ -404,7 +407,7 @@ macro_rules! throttle {
     ($($other:tt)+) => {};
 }
 
-/// Declares requests, responses and the structs in them; see the module's header for the fields.
+/// Declares requests, responses and their nested structs. See the module documentation for the field syntax.
 macro_rules! message {
     () => {};
     ($(#[$meta:meta])* request $api:ident $name:ident -> $response:ident { $($body:tt)* } $($rest:tt)*) => {
@@ -448,7 +451,7 @@ macro_rules! message {
     };
 }
 
-/// `Wire` and `Nullable` of a declared struct.
+/// Implements `Wire` and `Nullable` for a declared struct.
 macro_rules! structure {
     ($name:ident {$( $field:ident : $type:ty [$($range:tt)+] $([$($attribute:tt)+])* , )*}) => {
         impl $crate::protocol::wire::Wire for $name {
@@ -480,7 +483,7 @@ macro_rules! structure {
                 })*
                 if at.flexible {
                     source.tags(|source, tag| {
-                        // Not every struct has a tagged field.
+                        // Avoid unused-variable warnings in structs that have no tagged fields.
                         let _ = (&source, &mut message);
                         $({
                             const FIELD: Field = field!($field [$($range)+] $([$($attribute)+])*);
@@ -532,7 +535,7 @@ macro_rules! structure {
             }
         }
 
-        /// A struct that may be null has a byte in front: 1, or -1 for null (KIP-893).
+        /// A nullable struct is prefixed with one byte: 1 if it is present, or -1 if it is null (KIP-893).
         impl $crate::protocol::wire::Nullable for $name {
             fn nullable_min_bytes(_: $crate::protocol::primitive::WireContext) -> usize {
                 1

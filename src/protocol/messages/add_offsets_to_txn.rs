@@ -1,27 +1,27 @@
-//! AddOffsetsToTxn: makes a group's offsets part of a transaction (KIP-98).
+//! AddOffsetsToTxn: adds a group's offsets to a transaction (KIP-98).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The group that the producer is about to commit offsets for.
+    /// A request to add a group to a transaction before the producer commits offsets for that group.
     request AddOffsetsToTxn AddOffsetsToTxnRequest -> AddOffsetsToTxnResponse {
-        /// The producer's transactional id.
+        /// The transactional ID.
         transactional_id: Text [0..],
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
     }
 
-    /// Whether it was added.
+    /// The result of adding the group to the transaction.
     response AddOffsetsToTxn AddOffsetsToTxnResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
     }
 }

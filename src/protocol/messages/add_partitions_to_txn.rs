@@ -1,79 +1,79 @@
-//! AddPartitionsToTxn: makes partitions part of a transaction (KIP-98).
+//! AddPartitionsToTxn: adds partitions to a transaction (KIP-98).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Partitions of one transaction; from version 4 on, of several.
+    /// A request to add partitions to a transaction. Version 4 and later can batch several transactions.
     request AddPartitionsToTxn AddPartitionsToTxnRequest -> AddPartitionsToTxnResponse {
-        /// The transactions.
+        /// The transactions to add partitions to.
         transactions: Vec<AddPartitionsToTxnTransaction> [4..],
-        /// The producer's transactional id.
+        /// The transactional ID.
         v3_and_below_transactional_id: Text [0..=3],
-        /// The producer's id.
+        /// The producer ID.
         v3_and_below_producer_id: i64 [0..=3],
-        /// The producer's epoch.
+        /// The producer epoch.
         v3_and_below_producer_epoch: i16 [0..=3],
-        /// The topics.
+        /// The requested topics.
         v3_and_below_topics: Vec<AddPartitionsToTxnTopic> [0..=3],
     }
 
-    /// Partitions of one transaction.
+    /// The partitions to add to one transaction.
     part AddPartitionsToTxnTransaction {
-        /// The producer's transactional id.
+        /// The transactional ID.
         transactional_id: Text [0..],
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
-        /// Whether only to check that the transaction has them (KIP-890).
+        /// Whether to only verify that the partitions are already in the transaction (KIP-890).
         verify_only: bool [0..],
-        /// The topics.
+        /// The requested topics.
         topics: Vec<AddPartitionsToTxnTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part AddPartitionsToTxnTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 
-    /// What became of the partitions.
+    /// The results of adding the partitions.
     response AddPartitionsToTxn AddPartitionsToTxnResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [4..] [ignorable],
-        /// The transactions.
+        /// The results for each transaction.
         results_by_transaction: Vec<AddPartitionsToTxnResult> [4..],
-        /// The topics.
+        /// The results for each topic.
         results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult> [0..=3],
     }
 
-    /// Partitions of one transaction.
+    /// The results for one transaction.
     part AddPartitionsToTxnResult {
-        /// The producer's transactional id.
+        /// The transactional ID.
         transactional_id: Text [0..],
-        /// The topics.
+        /// The results for each topic.
         topic_results: Vec<AddPartitionsToTxnTopicResult> [0..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part AddPartitionsToTxnTopicResult {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The results for each partition.
         results_by_partition: Vec<AddPartitionsToTxnPartitionResult> [0..],
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     part AddPartitionsToTxnPartitionResult {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         partition_error_code: ErrorCode [0..],
     }
 }

@@ -6,47 +6,47 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The changes.
+    /// A request to change client quotas.
     request AlterClientQuotas AlterClientQuotasRequest -> AlterClientQuotasResponse {
-        /// The changes, by entity.
+        /// The quota changes for each entity.
         entries: Vec<AlterClientQuotasEntry> [0..],
-        /// Whether they are only checked.
+        /// Whether to validate the request without applying it.
         validate_only: bool [0..],
     }
 
-    /// The changes of one entity: all are made, or none.
+    /// The quota changes for one entity, which are applied atomically.
     part AlterClientQuotasEntry {
-        /// Its parts.
+        /// The components that identify the entity.
         entity: Vec<EntityData> [0..],
-        /// The changes.
+        /// The quota changes to apply.
         ops: Vec<OpData> [0..],
     }
 
-    /// The change of one quota.
+    /// A change to one quota.
     part OpData {
-        /// What it limits.
+        /// The quota key, which names the limited resource.
         key: Text [0..],
-        /// The limit, unless it is removed.
+        /// The new quota value. It is ignored if `remove` is set.
         value: f64 [0..],
-        /// Whether it is removed.
+        /// Whether to remove the quota.
         remove: bool [0..],
     }
 
-    /// What became of the changes.
+    /// The results of the quota changes.
     response AlterClientQuotas AlterClientQuotasResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// The outcomes, by entity.
+        /// The results for each entity.
         entries: Vec<AlterClientQuotasResult> [0..],
     }
 
-    /// What became of one entity's changes.
+    /// The result for one entity.
     part AlterClientQuotasResult {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The entity's parts.
+        /// The components that identify the entity.
         entity: Vec<EntityData> [0..],
     }
 }

@@ -1,53 +1,53 @@
-//! AlterConfigs: replaces configurations as a whole.
+//! AlterConfigs: replaces the entire configuration of resources.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// New configurations.
+    /// A request to replace the configuration of resources.
     request AlterConfigs AlterConfigsRequest -> AlterConfigsResponse {
-        /// The resources.
+        /// The resources that the request applies to.
         resources: Vec<AlterConfigsResource> [0..],
-        /// Whether only to check, and change nothing.
+        /// Whether to validate the request without applying it.
         validate_only: bool [0..],
     }
 
-    /// The changes to one resource.
+    /// The config changes for one resource.
     part AlterConfigsResource {
-        /// The kind of resource: 2 topic, 4 broker, 8 broker logger.
+        /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
-        /// The resource's name: a topic's name or a broker's id.
+        /// The resource name, which is a topic name or a broker ID.
         resource_name: Text [0..],
         /// The configuration entries.
         configs: Vec<AlterableConfig> [0..],
     }
 
-    /// One entry.
+    /// A config entry to set.
     part AlterableConfig {
-        /// The name.
+        /// The config name.
         name: Text [0..],
-        /// The value; null for none, or a secret.
+        /// The config value, or null if it is unset or sensitive.
         value: Option<Text> [0..] [null 0..],
     }
 
-    /// What became of the changes.
+    /// The results of the config changes.
     response AlterConfigs AlterConfigsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What became of each.
+        /// The results for each resource.
         responses: Vec<AlterConfigsResourceResponse> [0..],
     }
 
-    /// What became of the changes to one resource.
+    /// The result for one resource.
     part AlterConfigsResourceResponse {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The kind of resource: 2 topic, 4 broker, 8 broker logger.
+        /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
-        /// The resource's name: a topic's name or a broker's id.
+        /// The resource name, which is a topic name or a broker ID.
         resource_name: Text [0..],
     }
 }

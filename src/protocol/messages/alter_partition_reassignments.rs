@@ -1,65 +1,65 @@
-//! AlterPartitionReassignments: moves replicas of partitions to other brokers, or calls that off (KIP-455).
+//! AlterPartitionReassignments: starts or cancels partition reassignments (KIP-455).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Partitions to move.
+    /// A request to start or cancel partition reassignments.
     request AlterPartitionReassignments AlterPartitionReassignmentsRequest -> AlterPartitionReassignmentsResponse {
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..] [or 60_000],
-        /// Whether partitions may get another number of replicas (KIP-860).
+        /// Whether a reassignment may change the replication factor (KIP-860).
         allow_replication_factor_change: bool [1..] [or true],
-        /// The topics.
+        /// The topics to reassign.
         topics: Vec<ReassignableTopic> [0..],
     }
 
-    /// A topic of which partitions move.
+    /// The partitions to reassign in one topic.
     part ReassignableTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The partitions to reassign.
         partitions: Vec<ReassignablePartition> [0..],
     }
 
-    /// A partition that moves.
+    /// A partition to reassign.
     part ReassignablePartition {
-        /// The partition.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// The brokers that shall have it, the preferred leader first; null calls off what is under way.
+        /// The target replicas, with the preferred leader first, or null to cancel the pending reassignment.
         replicas: Option<Vec<i32>> [0..] [null 0..],
     }
 
-    /// The moves begun or called off.
+    /// The results of starting or canceling the reassignments.
     response AlterPartitionReassignments AlterPartitionReassignmentsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// Whether partitions might get another number of replicas.
+        /// Whether the request allowed the replication factor to change.
         allow_replication_factor_change: bool [1..] [or true] [ignorable],
-        /// What went wrong with the request as a whole, if anything.
+        /// The top-level error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// What became of each topic.
+        /// The results for each topic.
         responses: Vec<ReassignableTopicResponse> [0..],
     }
 
-    /// What became of a topic's partitions.
+    /// The results for one topic.
     part ReassignableTopicResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// What became of each partition.
+        /// The results for each partition.
         partitions: Vec<ReassignablePartitionResponse> [0..],
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     part ReassignablePartitionResponse {
-        /// The partition.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
     }
 }

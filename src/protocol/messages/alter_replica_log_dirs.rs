@@ -5,31 +5,31 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The directories that replicas should be in.
+    /// A request to move replicas to other data directories.
     request AlterReplicaLogDirs AlterReplicaLogDirsRequest -> AlterReplicaLogDirsResponse {
-        /// The directories.
+        /// The destination directories.
         dirs: Vec<AlterReplicaLogDir> [0..],
     }
 
-    /// One directory.
+    /// A destination directory and the replicas to move to it.
     part AlterReplicaLogDir {
-        /// Its path.
+        /// The directory path.
         path: Text [0..],
-        /// The topics to move there.
+        /// The topics to move to this directory.
         topics: Vec<AlterReplicaLogDirTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part AlterReplicaLogDirTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 
     /// The result for each partition.
     response AlterReplicaLogDirs AlterReplicaLogDirsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
         /// The results by topic.
         results: Vec<AlterReplicaLogDirTopicResult> [0..],
@@ -37,7 +37,7 @@ message! {
 
     /// The results for one topic.
     part AlterReplicaLogDirTopicResult {
-        /// The topic's name.
+        /// The topic name.
         topic_name: Text [0..],
         /// The results by partition.
         partitions: Vec<AlterReplicaLogDirPartitionResult> [0..],
@@ -45,9 +45,9 @@ message! {
 
     /// The result for one partition.
     part AlterReplicaLogDirPartitionResult {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// The error, if any.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials: sets and removes the passwords of users (KIP-554).
+//! AlterUserScramCredentials: sets and removes users' SCRAM credentials (KIP-554).
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The changes; one at most for each user.
+    /// A request to change SCRAM credentials, with at most one change per user.
     request AlterUserScramCredentials AlterUserScramCredentialsRequest -> AlterUserScramCredentialsResponse {
         /// Credentials to remove.
         deletions: Vec<ScramCredentialDeletion> [0..],
@@ -17,41 +17,41 @@ message! {
 
     /// A credential to remove.
     part ScramCredentialDeletion {
-        /// The user.
+        /// The user name.
         name: Text [0..],
-        /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
+        /// The SCRAM mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         mechanism: i8 [0..],
     }
 
     /// A credential to set.
     part ScramCredentialUpsertion {
-        /// The user.
+        /// The user name.
         name: Text [0..],
-        /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
+        /// The SCRAM mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         mechanism: i8 [0..],
-        /// Rounds of the hash.
+        /// The number of hash iterations.
         iterations: i32 [0..],
         /// The salt.
         salt: Bytes [0..],
-        /// The password after those rounds.
+        /// The salted and hashed password.
         salted_password: Bytes [0..],
     }
 
-    /// What became of the changes.
+    /// The results of the credential changes.
     response AlterUserScramCredentials AlterUserScramCredentialsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
         /// One result for each user.
         results: Vec<AlterUserScramCredentialsResult> [0..],
     }
 
-    /// What became of one user's change.
+    /// The result for one user.
     part AlterUserScramCredentialsResult {
-        /// The user.
+        /// The user name.
         user: Text [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
     }
 }

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: groups of the consumer protocol and their members (KIP-848).
+//! ConsumerGroupDescribe: describes groups that use the consumer protocol, and their members (KIP-848).
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,83 +6,83 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The groups in question.
+    /// A request to describe groups.
     request ConsumerGroupDescribe ConsumerGroupDescribeRequest -> ConsumerGroupDescribeResponse {
-        /// The groups.
+        /// The IDs of the groups to describe.
         group_ids: Vec<Text> [0..],
-        /// Whether to say what the client may do with each.
+        /// Whether to include the client's authorized operations on each group.
         include_authorized_operations: bool [0..],
     }
 
-    /// The groups.
+    /// The descriptions of the requested groups.
     response ConsumerGroupDescribe ConsumerGroupDescribeResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// Each group.
+        /// The description of each group.
         groups: Vec<DescribedGroup> [0..],
     }
 
-    /// One group.
+    /// The description of one group.
     part DescribedGroup {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// Its state: Empty, Assigning, Reconciling, Stable or Dead.
+        /// The group state: Empty, Assigning, Reconciling, Stable or Dead.
         group_state: Text [0..],
-        /// How often its members, their wishes or their topics changed.
+        /// The group epoch, which increases when the members, their subscriptions or the subscribed topics change.
         group_epoch: i32 [0..],
-        /// The group's epoch of the last assignment.
+        /// The group epoch for which the latest assignment was computed.
         assignment_epoch: i32 [0..],
         /// The assignor that the group uses.
         assignor_name: Text [0..],
-        /// The members.
+        /// The group members.
         members: Vec<Member> [0..],
-        /// A bit set of what the client may do with the group; the lowest value means that it was not asked.
+        /// A bit field of the client's authorized operations on the group, or `i32::MIN` if it was not requested.
         authorized_operations: i32 [0..] [or i32::MIN],
     }
 
-    /// One member.
+    /// The description of one group member.
     part Member {
-        /// Its id.
+        /// The member ID.
         member_id: Text [0..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         instance_id: Option<Text> [0..] [null 0..],
-        /// Its rack.
+        /// The member's rack ID.
         rack_id: Option<Text> [0..] [null 0..],
-        /// Its epoch.
+        /// The member epoch.
         member_epoch: i32 [0..],
-        /// What its client calls itself.
+        /// The member's client ID.
         client_id: Text [0..],
-        /// Where it is.
+        /// The member's client host.
         client_host: Text [0..],
-        /// The topics that it wants.
+        /// The names of the subscribed topics.
         subscribed_topic_names: Vec<Text> [0..],
-        /// The topics that it wants, as a regular expression.
+        /// The regular expression that the member subscribes to.
         subscribed_topic_regex: Option<Text> [0..] [null 0..],
-        /// What it has.
+        /// The member's current assignment.
         assignment: Assignment [0..],
-        /// What it is to have.
+        /// The member's target assignment.
         target_assignment: Assignment [0..],
-        /// 0 a member of the classic protocol, 1 of the consumer protocol, -1 unknown (KIP-1099).
+        /// The member's protocol: 0 for classic, 1 for consumer, -1 for unknown (KIP-1099).
         member_type: i8 [1..] [or -1] [ignorable],
     }
 
-    /// A member's partitions.
+    /// The partitions assigned to a member.
     part Assignment {
         /// The partitions, by topic.
         topic_partitions: Vec<TopicPartitions> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part TopicPartitions {
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [0..],
-        /// The topic's name.
+        /// The topic name.
         topic_name: Text [0..],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a consumer group, and learns its partitions (KIP-848).
+//! ConsumerGroupHeartbeat: lets a member join, stay in or leave a consumer group, and returns its assignment (KIP-848).
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,59 +6,59 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// What a member wants and what it has. Null and -1 stand for what is as it was in the last heartbeat.
+    /// A heartbeat with the member's subscription and owned partitions. An optional field is null or -1 if it is unchanged since the last heartbeat.
     request ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest -> ConsumerGroupHeartbeatResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// The member's id, which it chooses itself (KIP-1082) and keeps; in version 0 it may be empty at first.
+        /// The member ID, which the member generates and keeps for its lifetime (KIP-1082). In version 0 it may be empty when joining.
         member_id: Text [0..],
-        /// The member's epoch; 0 to join, -1 to leave, -2 for a static member that leaves and will be back.
+        /// The member epoch: 0 to join, -1 to leave, or -2 if a static member is leaving temporarily.
         member_epoch: i32 [0..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         instance_id: Option<Text> [0..] [null 0..],
         /// The member's rack.
         rack_id: Option<Text> [0..] [null 0..],
-        /// For how many milliseconds the coordinator waits for the member to give up partitions.
+        /// The time in milliseconds that the coordinator waits for the member to revoke its partitions.
         rebalance_timeout_ms: i32 [0..] [or -1],
-        /// The topics that it wants.
+        /// The names of the subscribed topics.
         subscribed_topic_names: Option<Vec<Text>> [0..] [null 0..],
-        /// The topics that it wants, as a regular expression.
+        /// The regular expression that the member subscribes to.
         subscribed_topic_regex: Option<Text> [1..] [null 1..],
-        /// The assignor that the member wants.
+        /// The server-side assignor that the member requests.
         server_assignor: Option<Text> [0..] [null 0..],
-        /// The partitions that it has.
+        /// The partitions that the member owns.
         topic_partitions: Option<Vec<TopicPartitions>> [0..] [null 0..],
     }
 
-    /// What the member is to have.
+    /// The coordinator's response, with the member's epoch and assignment.
     response ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The member's id.
+        /// The member ID.
         member_id: Option<Text> [0..] [null 0..],
-        /// The member's epoch.
+        /// The member epoch.
         member_epoch: i32 [0..],
-        /// After how many milliseconds the next heartbeat is due.
+        /// The heartbeat interval in milliseconds.
         heartbeat_interval_ms: i32 [0..],
-        /// The partitions that it may use; null if they are as they were.
+        /// The partitions that the member may consume, or null if the assignment is unchanged.
         assignment: Option<Assignment> [0..] [null 0..],
     }
 
-    /// A member's partitions.
+    /// The partitions assigned to a member.
     part Assignment {
         /// The partitions, by topic.
         topic_partitions: Vec<TopicPartitions> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part TopicPartitions {
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [0..],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 }

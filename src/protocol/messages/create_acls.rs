@@ -5,43 +5,43 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The new entries.
+    /// A request to create ACLs.
     request CreateAcls CreateAclsRequest -> CreateAclsResponse {
-        /// The entries.
+        /// The ACLs to create.
         creations: Vec<AclCreation> [0..],
     }
 
-    /// One entry.
+    /// An ACL to create.
     part AclCreation {
-        /// The kind of resource: 2 topic, 3 group, 4 cluster, 5 transactional id.
+        /// The resource type: 2 for topic, 3 for group, 4 for cluster, 5 for transactional ID.
         resource_type: i8 [0..],
-        /// The resource's name.
+        /// The resource name.
         resource_name: Text [0..],
-        /// How the name is meant: 3 literally, 4 as a prefix.
+        /// The resource pattern type: 3 for literal, 4 for prefixed.
         resource_pattern_type: i8 [1..] [or 3],
-        /// The principal.
+        /// The principal that the ACL applies to.
         principal: Text [0..],
-        /// The client's host.
+        /// The client host that the ACL applies to.
         host: Text [0..],
-        /// The operation: 3 read, 4 write, and so on.
+        /// The operation: 3 for read, 4 for write, and so on.
         operation: i8 [0..],
-        /// 2 deny, 3 allow.
+        /// The permission type: 2 for deny, 3 for allow.
         permission_type: i8 [0..],
     }
 
-    /// What became of the entries.
+    /// The results of creating the ACLs.
     response CreateAcls CreateAclsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What became of each, in the request's order.
+        /// The result for each ACL, in request order.
         results: Vec<AclCreationResult> [0..],
     }
 
-    /// What became of one entry.
+    /// The result of creating one ACL.
     part AclCreationResult {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
     }
 }

@@ -5,47 +5,47 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Topics to widen.
+    /// A request to add partitions to topics.
     request CreatePartitions CreatePartitionsRequest -> CreatePartitionsResponse {
-        /// The topics.
+        /// The topics to add partitions to.
         topics: Vec<CreatePartitionsTopic> [0..],
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..],
-        /// Whether only to check, and change nothing.
+        /// Whether to validate the request without applying it.
         validate_only: bool [0..],
     }
 
-    /// A topic to widen.
+    /// A topic to add partitions to.
     part CreatePartitionsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The new number of partitions in all.
+        /// The new total number of partitions.
         count: i32 [0..],
-        /// Where the new partitions' replicas go; null if the broker shall choose.
+        /// The replica assignments of the new partitions, or null to let the broker choose.
         assignments: Option<Vec<CreatePartitionsAssignment>> [0..] [null 0..],
     }
 
-    /// Where one new partition's replicas go.
+    /// The replica assignment of one new partition.
     part CreatePartitionsAssignment {
-        /// The replicas' broker ids, the preferred leader first.
+        /// The broker IDs of the replicas, with the preferred leader first.
         broker_ids: Vec<i32> [0..],
     }
 
-    /// The topics widened.
+    /// The results of adding the partitions.
     response CreatePartitions CreatePartitionsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What became of each.
+        /// The results for each topic.
         results: Vec<CreatePartitionsTopicResult> [0..],
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     part CreatePartitionsTopicResult {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
     }
 }

@@ -1,4 +1,4 @@
-//! CreateTopics.
+//! CreateTopics: creates topics.
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,69 +6,69 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Topics to create.
+    /// A request to create topics.
     request CreateTopics CreateTopicsRequest -> CreateTopicsResponse {
-        /// The topics.
+        /// The topics to create.
         topics: Vec<CreatableTopic> [0..],
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..] [or 60000],
-        /// Whether only to check, and change nothing.
+        /// Whether to validate the request without applying it.
         validate_only: bool [1..],
     }
 
     /// A topic to create.
     part CreatableTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The number of partitions; -1 for the default.
+        /// The number of partitions, or -1 for the default.
         num_partitions: i32 [0..],
-        /// The number of replicas; -1 for the default.
+        /// The replication factor, or -1 for the default.
         replication_factor: i16 [0..],
-        /// Where the replicas go, if the broker shall not choose.
+        /// The manual replica assignment, or empty to let the broker choose.
         assignments: Vec<CreatableReplicaAssignment> [0..],
         /// The configuration entries.
         configs: Vec<CreatableTopicConfig> [0..],
     }
 
-    /// Where one partition's replicas go.
+    /// The replica assignment of one partition.
     part CreatableReplicaAssignment {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// The replicas' broker ids, the preferred leader first.
+        /// The broker IDs of the replicas, with the preferred leader first.
         broker_ids: Vec<i32> [0..],
     }
 
     /// A configuration entry.
     part CreatableTopicConfig {
-        /// The name.
+        /// The config name.
         name: Text [0..],
-        /// The value; null for none, or a secret.
+        /// The config value, or null if it is unset or sensitive.
         value: Option<Text> [0..] [null 0..],
     }
 
-    /// The topics created.
+    /// The results of creating the topics.
     response CreateTopics CreateTopicsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [2..] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<CreatableTopicResult> [0..],
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     part CreatableTopicResult {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [7..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [1..] [null 0..] [ignorable],
-        /// Why `configs` is missing, if it is.
+        /// The error that prevented `configs` from being returned, or 0.
         topic_config_error_code: ErrorCode [5..] [tag 0] [ignorable],
-        /// The number of partitions; -1 for the default.
+        /// The number of partitions of the topic, or -1 if it is not reported.
         num_partitions: i32 [5..] [or -1] [ignorable],
-        /// The number of replicas; -1 for the default.
+        /// The replication factor of the topic, or -1 if it is not reported.
         replication_factor: i16 [5..] [or -1] [ignorable],
         /// The configuration entries.
         configs: Option<Vec<CreatableTopicConfigs>> [5..] [null 5..] [ignorable],
@@ -76,15 +76,15 @@ message! {
 
     /// A configuration entry of the new topic.
     part CreatableTopicConfigs {
-        /// The name.
+        /// The config name.
         name: Text [5..],
-        /// The value; null for none, or a secret.
+        /// The config value, or null if it is unset or sensitive.
         value: Option<Text> [5..] [null 5..],
-        /// Whether it cannot be changed.
+        /// Whether the config is read-only.
         read_only: bool [5..],
-        /// Where the value is set: 1 topic, 2 and 3 dynamic broker, 4 static broker, 5 default.
+        /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker config, 5 for default.
         config_source: i8 [5..] [or -1] [ignorable],
-        /// Whether it is a secret.
+        /// Whether the config is sensitive.
         is_sensitive: bool [5..],
     }
 }

@@ -5,67 +5,67 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Which entries go.
+    /// A request to delete ACLs.
     request DeleteAcls DeleteAclsRequest -> DeleteAclsResponse {
-        /// All that fit one of these.
+        /// The filters. An ACL is deleted if it matches any of them.
         filters: Vec<DeleteAclsFilter> [0..],
     }
 
-    /// What an entry must be like.
+    /// A filter that selects the ACLs to delete.
     part DeleteAclsFilter {
-        /// The kind of resource: 1 any, 2 topic, 3 group, 4 cluster, 5 transactional id.
+        /// The resource type to match: 1 for any, 2 for topic, 3 for group, 4 for cluster, 5 for transactional ID.
         resource_type_filter: i8 [0..],
-        /// The resource's name; null for any.
+        /// The resource name to match, or null to match any.
         resource_name_filter: Option<Text> [0..] [null 0..],
-        /// How the name is meant: 1 any, 2 whatever fits, 3 literally, 4 as a prefix.
+        /// The pattern type to match: 1 for any, 2 for every pattern that matches the name, 3 for literal, 4 for prefixed.
         pattern_type_filter: i8 [1..] [or 3],
-        /// The principal; null for any.
+        /// The principal to match, or null to match any.
         principal_filter: Option<Text> [0..] [null 0..],
-        /// The client's host; null for any.
+        /// The client host to match, or null to match any.
         host_filter: Option<Text> [0..] [null 0..],
-        /// The operation: 1 any, 3 read, 4 write, and so on.
+        /// The operation to match: 1 for any, 3 for read, 4 for write, and so on.
         operation: i8 [0..],
-        /// 1 any, 2 deny, 3 allow.
+        /// The permission type to match: 1 for any, 2 for deny, 3 for allow.
         permission_type: i8 [0..],
     }
 
-    /// What is gone.
+    /// The results of deleting the ACLs.
     response DeleteAcls DeleteAclsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What each filter has found, in the request's order.
+        /// The result for each filter, in request order.
         filter_results: Vec<DeleteAclsFilterResult> [0..],
     }
 
-    /// What one filter has found.
+    /// The result for one filter.
     part DeleteAclsFilterResult {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The entries that fit.
+        /// The ACLs that matched the filter.
         matching_acls: Vec<DeleteAclsMatchingAcl> [0..],
     }
 
-    /// An entry that fits.
+    /// An ACL that matched a filter.
     part DeleteAclsMatchingAcl {
-        /// Why it is still there, if it is.
+        /// The error code, or 0 if the ACL was deleted.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The kind of resource.
+        /// The resource type.
         resource_type: i8 [0..],
-        /// The resource's name.
+        /// The resource name.
         resource_name: Text [0..],
-        /// How the name is meant.
+        /// The resource pattern type (literal or prefixed).
         pattern_type: i8 [1..] [or 3],
-        /// The principal.
+        /// The principal that the ACL applies to.
         principal: Text [0..],
-        /// The client's host.
+        /// The client host that the ACL applies to.
         host: Text [0..],
-        /// The operation.
+        /// The operation that the ACL allows or denies.
         operation: i8 [0..],
-        /// Whether it is allowed or denied.
+        /// The permission type (allow or deny).
         permission_type: i8 [0..],
     }
 }

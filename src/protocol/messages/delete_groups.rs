@@ -1,31 +1,31 @@
-//! DeleteGroups: forgets groups that have no members.
+//! DeleteGroups: deletes groups that have no members.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Groups to delete.
+    /// A request to delete groups.
     request DeleteGroups DeleteGroupsRequest -> DeleteGroupsResponse {
-        /// The groups.
+        /// The IDs of the groups to delete.
         groups_names: Vec<Text> [0..],
     }
 
-    /// What became of the groups.
+    /// The results of deleting the groups.
     response DeleteGroups DeleteGroupsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// Each group.
+        /// The results for each group.
         results: Vec<DeletableGroupResult> [0..],
     }
 
-    /// What became of one group.
+    /// The result for one group.
     part DeletableGroupResult {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [3..] [null 3..] [ignorable],
     }
 }

@@ -1,57 +1,57 @@
-//! DeleteRecords: moves the start of partitions forward (KIP-107).
+//! DeleteRecords: advances the log start offset of partitions (KIP-107).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Partitions whose start moves.
+    /// A request to delete the records below given offsets.
     request DeleteRecords DeleteRecordsRequest -> DeleteRecordsResponse {
-        /// The topics.
+        /// The requested topics.
         topics: Vec<DeleteRecordsTopic> [0..],
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part DeleteRecordsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The requested partitions.
         partitions: Vec<DeleteRecordsPartition> [0..],
     }
 
-    /// A partition and its new start.
+    /// A partition and its new log start offset.
     part DeleteRecordsPartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// The new start; -1 for the high watermark.
+        /// The new log start offset, or -1 to use the high watermark.
         offset: i64 [0..],
     }
 
-    /// The new starts.
+    /// The resulting log start offsets.
     response DeleteRecords DeleteRecordsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<DeleteRecordsTopicResult> [0..],
     }
 
-    /// One topic's part of the answer.
+    /// The results for one topic.
     part DeleteRecordsTopicResult {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<DeleteRecordsPartitionResult> [0..],
     }
 
-    /// One partition's new start.
+    /// The result for one partition.
     part DeleteRecordsPartitionResult {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// The new start, or -1.
+        /// The new log start offset, or -1 on error.
         low_watermark: i64 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! DeleteTopics, by name or by id.
+//! DeleteTopics: deletes topics by name or by ID.
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,41 +6,41 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Topics to delete.
+    /// A request to delete topics.
     request DeleteTopics DeleteTopicsRequest -> DeleteTopicsResponse {
-        /// The topics.
+        /// The topics to delete.
         topics: Vec<DeleteTopicState> [6..],
-        /// The topics' names.
+        /// The topic names.
         topic_names: Vec<Text> [0..=5] [ignorable],
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..],
     }
 
-    /// A topic to delete, by name or by id.
+    /// A topic to delete, identified by name or by ID.
     part DeleteTopicState {
-        /// The name.
+        /// The topic name.
         name: Option<Text> [6..] [null 6..],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [6..],
     }
 
-    /// The topics deleted.
+    /// The results of deleting the topics.
     response DeleteTopics DeleteTopicsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// What became of each.
+        /// The results for each topic.
         responses: Vec<DeletableTopicResult> [0..],
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     part DeletableTopicResult {
-        /// The name.
+        /// The topic name.
         name: Option<Text> [0..] [null 6..],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [6..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [5..] [null 5..] [ignorable],
     }
 }

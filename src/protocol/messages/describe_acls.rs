@@ -5,57 +5,57 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Which entries are wanted.
+    /// A request to list the ACLs that match a filter.
     request DescribeAcls DescribeAclsRequest -> DescribeAclsResponse {
-        /// The kind of resource: 1 any, 2 topic, 3 group, 4 cluster, 5 transactional id.
+        /// The resource type to match: 1 for any, 2 for topic, 3 for group, 4 for cluster, 5 for transactional ID.
         resource_type_filter: i8 [0..],
-        /// The resource's name; null for any.
+        /// The resource name to match, or null to match any.
         resource_name_filter: Option<Text> [0..] [null 0..],
-        /// How the name is meant: 1 any, 2 whatever fits, 3 literally, 4 as a prefix.
+        /// The pattern type to match: 1 for any, 2 for every pattern that matches the name, 3 for literal, 4 for prefixed.
         pattern_type_filter: i8 [1..] [or 3],
-        /// The principal; null for any.
+        /// The principal to match, or null to match any.
         principal_filter: Option<Text> [0..] [null 0..],
-        /// The client's host; null for any.
+        /// The client host to match, or null to match any.
         host_filter: Option<Text> [0..] [null 0..],
-        /// The operation: 1 any, 3 read, 4 write, and so on.
+        /// The operation to match: 1 for any, 3 for read, 4 for write, and so on.
         operation: i8 [0..],
-        /// 1 any, 2 deny, 3 allow.
+        /// The permission type to match: 1 for any, 2 for deny, 3 for allow.
         permission_type: i8 [0..],
     }
 
-    /// The entries.
+    /// The ACLs that matched the filter.
     response DescribeAcls DescribeAclsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The resources that have some.
+        /// The resources that have matching ACLs.
         resources: Vec<DescribeAclsResource> [0..],
     }
 
-    /// The entries of one resource.
+    /// The ACLs of one resource.
     part DescribeAclsResource {
-        /// The kind of resource.
+        /// The resource type.
         resource_type: i8 [0..],
-        /// The resource's name.
+        /// The resource name.
         resource_name: Text [0..],
-        /// How the name is meant.
+        /// The resource pattern type (literal or prefixed).
         pattern_type: i8 [1..] [or 3],
-        /// The entries.
+        /// The matching ACLs.
         acls: Vec<AclDescription> [0..],
     }
 
-    /// One entry.
+    /// The description of one ACL.
     part AclDescription {
-        /// The principal.
+        /// The principal that the ACL applies to.
         principal: Text [0..],
-        /// The client's host.
+        /// The client host that the ACL applies to.
         host: Text [0..],
-        /// The operation.
+        /// The operation that the ACL allows or denies.
         operation: i8 [0..],
-        /// Whether it is allowed or denied.
+        /// The permission type (allow or deny).
         permission_type: i8 [0..],
     }
 }

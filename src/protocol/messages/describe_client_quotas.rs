@@ -5,57 +5,57 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Which entities are wanted.
+    /// A request to list the quotas of the entities that match a filter.
     request DescribeClientQuotas DescribeClientQuotasRequest -> DescribeClientQuotasResponse {
-        /// An entity must fit all of these.
+        /// The filter components. An entity must match all of them.
         components: Vec<ComponentData> [0..],
-        /// Whether it must have no other parts.
+        /// Whether to exclude entities that have components not mentioned in the filter.
         strict: bool [0..],
     }
 
-    /// What one part of an entity must be like.
+    /// A filter on one component of an entity.
     part ComponentData {
-        /// `user`, `client-id` or `ip`.
+        /// The entity type: `user`, `client-id` or `ip`.
         entity_type: Text [0..],
-        /// 0 exactly the name, 1 the default, 2 any.
+        /// The match type: 0 for an exact name, 1 for the default entity, 2 for any name.
         match_type: i8 [0..],
-        /// The name, for type 0.
+        /// The name to match if `match_type` is 0.
         match_name: Option<Text> [0..] [null 0..],
     }
 
-    /// The entities.
+    /// The matching entities and their quotas.
     response DescribeClientQuotas DescribeClientQuotasResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The entities that fit; null after an error.
+        /// The matching entities, or null on error.
         entries: Option<Vec<EntryData>> [0..] [null 0..] [or Some(Vec::new())],
     }
 
     /// An entity with its quotas.
     part EntryData {
-        /// Its parts.
+        /// The components that identify the entity.
         entity: Vec<EntityData> [0..],
-        /// Its quotas.
+        /// The entity's quotas.
         values: Vec<ValueData> [0..],
     }
 
-    /// One part of an entity.
+    /// One component of a quota entity.
     part EntityData {
-        /// `user`, `client-id` or `ip`.
+        /// The entity type: `user`, `client-id` or `ip`.
         entity_type: Text [0..],
-        /// The name; null for the default.
+        /// The entity name, or null for the default entity.
         entity_name: Option<Text> [0..] [null 0..],
     }
 
-    /// One quota.
+    /// A quota key and its value.
     part ValueData {
-        /// What it limits.
+        /// The quota key, which names the limited resource.
         key: Text [0..],
-        /// The limit.
+        /// The quota value.
         value: f64 [0..],
     }
 }

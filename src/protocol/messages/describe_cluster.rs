@@ -1,51 +1,51 @@
-//! DescribeCluster (KIP-700, KIP-919).
+//! DescribeCluster: returns the cluster ID, the brokers and the controller (KIP-700, KIP-919).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Asks for the cluster's members.
+    /// A request to describe the cluster.
     request DescribeCluster DescribeClusterRequest -> DescribeClusterResponse {
-        /// Whether to say what the client may do with the cluster.
+        /// Whether to include the client's authorized operations on the cluster.
         include_cluster_authorized_operations: bool [0..],
-        /// Which endpoints: 1 the brokers', 2 the controllers'.
+        /// The endpoint type: 1 for brokers, 2 for controllers.
         endpoint_type: i8 [1..] [or 1],
-        /// Whether to list brokers that are fenced, too (KIP-1073).
+        /// Whether to include fenced brokers (KIP-1073).
         include_fenced_brokers: bool [2..],
     }
 
-    /// The cluster's members.
+    /// The description of the cluster.
     response DescribeCluster DescribeClusterResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// Which endpoints: 1 the brokers', 2 the controllers'.
+        /// The endpoint type: 1 for brokers, 2 for controllers.
         endpoint_type: i8 [1..] [or 1],
-        /// The cluster's id.
+        /// The cluster ID.
         cluster_id: Text [0..],
-        /// A broker that takes administrative requests.
+        /// The ID of a broker that accepts admin requests.
         controller_id: i32 [0..] [or -1],
-        /// The brokers.
+        /// The brokers in the cluster.
         brokers: Vec<DescribeClusterBroker> [0..],
-        /// A bit set of what the client may do with the cluster; the lowest value means that it was not asked.
+        /// A bit field of the client's authorized operations on the cluster, or `i32::MIN` if it was not requested.
         cluster_authorized_operations: i32 [0..] [or i32::MIN],
     }
 
-    /// A broker, or a controller.
+    /// The description of a broker or controller.
     part DescribeClusterBroker {
-        /// The broker's id.
+        /// The broker ID.
         broker_id: i32 [0..],
-        /// Its host name or address.
+        /// The broker's host name or IP address.
         host: Text [0..],
-        /// Its port.
+        /// The broker's port.
         port: i32 [0..],
-        /// Its rack, if it has one.
+        /// The broker's rack, or null if it has none.
         rack: Option<Text> [0..] [null 0..],
-        /// Whether it is fenced: registered, and not alive.
+        /// Whether the broker is fenced, meaning that it is registered but offline.
         is_fenced: bool [2..],
     }
 }

@@ -1,79 +1,79 @@
-//! DescribeConfigs: configurations with their sources (KIP-226).
+//! DescribeConfigs: returns config values and their sources (KIP-226).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Resources to describe.
+    /// A request to describe the configuration of resources.
     request DescribeConfigs DescribeConfigsRequest -> DescribeConfigsResponse {
-        /// The resources.
+        /// The resources that the request applies to.
         resources: Vec<DescribeConfigsResource> [0..],
-        /// Whether to say where else values are set.
+        /// Whether to include config synonyms.
         include_synonyms: bool [1..],
-        /// Whether to explain the entries.
+        /// Whether to include config documentation.
         include_documentation: bool [3..],
     }
 
     /// A resource to describe.
     part DescribeConfigsResource {
-        /// The kind of resource: 2 topic, 4 broker, 8 broker logger.
+        /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
-        /// The resource's name: a topic's name or a broker's id.
+        /// The resource name, which is a topic name or a broker ID.
         resource_name: Text [0..],
-        /// The entries wanted; null for all.
+        /// The config names to return, or null for all configs.
         configuration_keys: Option<Vec<Text>> [0..] [null 0..],
     }
 
-    /// The configurations.
+    /// The configuration of the requested resources.
     response DescribeConfigs DescribeConfigsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What became of each.
+        /// The results for each resource.
         results: Vec<DescribeConfigsResult> [0..],
     }
 
     /// One resource's configuration.
     part DescribeConfigsResult {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The kind of resource: 2 topic, 4 broker, 8 broker logger.
+        /// The resource type: 2 for topic, 4 for broker, 8 for broker logger.
         resource_type: i8 [0..],
-        /// The resource's name: a topic's name or a broker's id.
+        /// The resource name, which is a topic name or a broker ID.
         resource_name: Text [0..],
         /// The configuration entries.
         configs: Vec<DescribeConfigsResourceResult> [0..],
     }
 
-    /// One entry.
+    /// The description of one config entry.
     part DescribeConfigsResourceResult {
-        /// The name.
+        /// The config name.
         name: Text [0..],
-        /// The value; null for none, or a secret.
+        /// The config value, or null if it is unset or sensitive.
         value: Option<Text> [0..] [null 0..],
-        /// Whether it cannot be changed.
+        /// Whether the config is read-only.
         read_only: bool [0..],
-        /// Where the value is set: 1 topic, 2 and 3 dynamic broker, 4 static broker, 5 default.
+        /// The config source: 1 for topic, 2 and 3 for dynamic broker config, 4 for static broker config, 5 for default.
         config_source: i8 [1..] [or -1] [ignorable],
-        /// Whether it is a secret.
+        /// Whether the config is sensitive.
         is_sensitive: bool [0..],
-        /// Where else the value is set.
+        /// The config's synonyms, in order of precedence.
         synonyms: Vec<DescribeConfigsSynonym> [1..] [ignorable],
-        /// The value's type.
+        /// The data type of the config value.
         config_type: i8 [3..] [ignorable],
-        /// What the entry is for.
+        /// The config documentation.
         documentation: Option<Text> [3..] [null 0..] [ignorable],
     }
 
-    /// Where else the entry's value is set, strongest first.
+    /// A config synonym: a value for the same setting from one source. Synonyms are listed in order of precedence.
     part DescribeConfigsSynonym {
-        /// The name.
+        /// The synonym's config name.
         name: Text [1..],
-        /// The value; null for none, or a secret.
+        /// The config value, or null if it is unset or sensitive.
         value: Option<Text> [1..] [null 0..],
-        /// Where the value is set.
+        /// The config source of the synonym.
         source: i8 [1..],
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeGroups: classic groups and their members.
+//! DescribeGroups: describes classic groups and their members.
 
 use bytes::Bytes;
 
@@ -7,55 +7,55 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The groups in question.
+    /// A request to describe groups.
     request DescribeGroups DescribeGroupsRequest -> DescribeGroupsResponse {
-        /// The groups.
+        /// The IDs of the groups to describe.
         groups: Vec<Text> [0..],
-        /// Whether to say what the client may do with each.
+        /// Whether to include the client's authorized operations on each group.
         include_authorized_operations: bool [3..],
     }
 
-    /// The groups.
+    /// The descriptions of the requested groups.
     response DescribeGroups DescribeGroupsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// Each group.
+        /// The description of each group.
         groups: Vec<DescribedGroup> [0..],
     }
 
-    /// One group.
+    /// The description of one group.
     part DescribedGroup {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [6..] [null 6..],
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// Its state: Empty, PreparingRebalance, CompletingRebalance, Stable or Dead.
+        /// The group state: Empty, PreparingRebalance, CompletingRebalance, Stable or Dead.
         group_state: Text [0..],
-        /// What kind of group it is.
+        /// The group's protocol type.
         protocol_type: Text [0..],
-        /// The chosen protocol.
+        /// The name of the selected protocol.
         protocol_data: Text [0..],
-        /// The members.
+        /// The group members.
         members: Vec<DescribedGroupMember> [0..],
-        /// A bit set of what the client may do with the group; the lowest value means that it was not asked.
+        /// A bit field of the client's authorized operations on the group, or `i32::MIN` if it was not requested.
         authorized_operations: i32 [3..] [or i32::MIN],
     }
 
-    /// One member.
+    /// The description of one group member.
     part DescribedGroupMember {
-        /// Its id.
+        /// The member ID.
         member_id: Text [0..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [4..] [null 4..] [ignorable],
-        /// What its client calls itself.
+        /// The member's client ID.
         client_id: Text [0..],
-        /// Where it is.
+        /// The member's client host.
         client_host: Text [0..],
-        /// What it said for the chosen protocol.
+        /// The member's metadata for the selected protocol.
         member_metadata: Bytes [0..],
-        /// Its share.
+        /// The member's current assignment.
         member_assignment: Bytes [0..],
     }
 }

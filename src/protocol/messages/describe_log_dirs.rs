@@ -1,67 +1,67 @@
-//! DescribeLogDirs: what lies in the data directories (KIP-113, KIP-827).
+//! DescribeLogDirs: describes the data directories and the replicas in them (KIP-113, KIP-827).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The partitions to look for.
+    /// A request to describe the data directories of a broker.
     request DescribeLogDirs DescribeLogDirsRequest -> DescribeLogDirsResponse {
-        /// The topics; null for all.
+        /// The requested topics, or null for all topics.
         topics: Option<Vec<DescribableLogDirTopic>> [0..] [null 0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part DescribableLogDirTopic {
-        /// The topic's name.
+        /// The topic name.
         topic: Text [0..],
-        /// The partitions.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 
-    /// The data directories.
+    /// The descriptions of the broker's data directories.
     response DescribeLogDirs DescribeLogDirsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [3..] [ignorable],
-        /// What became of each.
+        /// The description of each data directory.
         results: Vec<DescribeLogDirsResult> [0..],
     }
 
-    /// One data directory.
+    /// The description of one data directory.
     part DescribeLogDirsResult {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The directory's path.
         log_dir: Text [0..],
-        /// The topics that it holds.
+        /// The topics that have replicas in this directory.
         topics: Vec<DescribeLogDirsTopic> [0..],
-        /// The size of the volume in bytes, or -1.
+        /// The total size of the volume in bytes, or -1 if it is unknown.
         total_bytes: i64 [4..] [or -1] [ignorable],
-        /// What is free on the volume in bytes, or -1.
+        /// The free space on the volume in bytes, or -1 if it is unknown.
         usable_bytes: i64 [4..] [or -1] [ignorable],
-        /// Whether it takes no new partitions (KIP-1066).
+        /// Whether the directory is cordoned, so that it accepts no new partitions (KIP-1066).
         is_cordoned: bool [5..] [ignorable],
     }
 
-    /// What it holds of one topic.
+    /// The replicas of one topic in a data directory.
     part DescribeLogDirsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<DescribeLogDirsPartition> [0..],
     }
 
-    /// What it holds of one partition.
+    /// The replica of one partition in a data directory.
     part DescribeLogDirsPartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// Its size in bytes.
+        /// The size of the replica's log in bytes.
         partition_size: i64 [0..],
-        /// How far it is behind: the current log 0, a log that moves here behind that one.
+        /// The offset lag. It is 0 for a current log. For a future log, it is the lag behind the current log.
         offset_lag: i64 [0..],
-        /// Whether it is a log that moves here.
+        /// Whether this is a future log, which is a replica that is being moved to this directory.
         is_future_key: bool [0..],
     }
 }

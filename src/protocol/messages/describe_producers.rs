@@ -1,65 +1,65 @@
-//! DescribeProducers: the producers that partitions know (KIP-664).
+//! DescribeProducers: describes the active producers of partitions (KIP-664).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Partitions to describe.
+    /// A request to describe the producers of partitions.
     request DescribeProducers DescribeProducersRequest -> DescribeProducersResponse {
-        /// The topics.
+        /// The requested topics.
         topics: Vec<TopicRequest> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part TopicRequest {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partition_indexes: Vec<i32> [0..],
     }
 
-    /// Their producers.
+    /// The active producers of the requested partitions.
     response DescribeProducers DescribeProducersResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<TopicResponse> [0..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part TopicResponse {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<PartitionResponse> [0..],
     }
 
     /// The producers of one partition.
     part PartitionResponse {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The producers.
+        /// The partition's active producers.
         active_producers: Vec<ProducerState> [0..],
     }
 
-    /// One producer.
+    /// The state of one producer in a partition.
     part ProducerState {
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i32 [0..],
-        /// The sequence of its last record, or -1.
+        /// The sequence number of the producer's last record, or -1.
         last_sequence: i32 [0..] [or -1],
-        /// The time of its last batch, or -1.
+        /// The timestamp of the producer's last batch, or -1.
         last_timestamp: i64 [0..] [or -1],
-        /// The coordinator epoch of its last marker, or -1.
+        /// The coordinator epoch of the producer's last transaction marker, or -1.
         coordinator_epoch: i32 [0..],
-        /// The first offset of its open transaction, or -1.
+        /// The first offset of the producer's open transaction, or -1 if there is none.
         current_txn_start_offset: i64 [0..] [or -1],
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeQuorum (KIP-595, KIP-836, KIP-853).
+//! DescribeQuorum: describes the state of the metadata quorum (KIP-595, KIP-836, KIP-853).
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,95 +6,95 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Asks how the replicas of the cluster's metadata stand.
+    /// A request to describe the metadata quorum.
     request DescribeQuorum DescribeQuorumRequest -> DescribeQuorumResponse {
-        /// The topics.
+        /// The requested topics.
         topics: Vec<DescribeQuorumRequestTopic> [0..],
     }
 
-    /// How they stand.
+    /// The state of the metadata quorum.
     response DescribeQuorum DescribeQuorumResponse {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [2..] [null 2..] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<DescribeQuorumResponseTopic> [0..],
         /// The brokers that have replicas.
         nodes: Vec<DescribeQuorumNode> [2..] [ignorable],
     }
 
-    /// A topic asked for.
+    /// A topic to describe.
     part DescribeQuorumRequestTopic {
-        /// Its name.
+        /// The topic name.
         topic_name: Text [0..],
-        /// The partitions.
+        /// The requested partitions.
         partitions: Vec<DescribeQuorumRequestPartition> [0..],
     }
 
-    /// A partition asked for.
+    /// A partition to describe.
     part DescribeQuorumRequestPartition {
-        /// Its index.
+        /// The partition index.
         partition_index: i32 [0..],
     }
 
-    /// A topic answered.
+    /// The results for one topic.
     part DescribeQuorumResponseTopic {
-        /// Its name.
+        /// The topic name.
         topic_name: Text [0..],
-        /// Its partitions.
+        /// The results for each partition.
         partitions: Vec<DescribeQuorumResponsePartition> [0..],
     }
 
-    /// How a partition's replicas stand.
+    /// The quorum state of one partition.
     part DescribeQuorumResponsePartition {
-        /// Its index.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [2..] [null 2..] [ignorable],
-        /// The broker that leads it; -1 if that is not known.
+        /// The broker ID of the leader, or -1 if it is unknown.
         leader_id: i32 [0..],
-        /// Its epoch.
+        /// The leader epoch.
         leader_epoch: i32 [0..],
-        /// The first entry that is not committed.
+        /// The high watermark, which is the position of the first uncommitted entry.
         high_watermark: i64 [0..],
-        /// Replicas that vote.
+        /// The voting replicas.
         current_voters: Vec<DescribeQuorumReplica> [0..],
-        /// Replicas that do not.
+        /// The non-voting replicas.
         observers: Vec<DescribeQuorumReplica> [0..],
     }
 
-    /// A replica.
+    /// The replication state of one replica.
     part DescribeQuorumReplica {
-        /// Its broker.
+        /// The broker ID of the replica.
         replica_id: i32 [0..],
-        /// Its directory's id.
+        /// The ID of the replica's data directory.
         replica_directory_id: TopicId [2..] [ignorable],
-        /// The first entry that it is not known to hold; -1 if that is not known.
+        /// The last known log end offset of the replica, or -1 if it is unknown.
         log_end_offset: i64 [0..],
-        /// When it was heard last (milliseconds of the epoch); -1 for the leader, and if that is not known.
+        /// The time of the last contact with the replica, in Unix milliseconds. It is -1 for the leader or if it is unknown.
         last_fetch_timestamp: i64 [1..] [or -1] [ignorable],
-        /// When it held all that its leader had (milliseconds of the epoch); -1 if that is not known.
+        /// The time at which the replica was last caught up with the leader, in Unix milliseconds, or -1 if it is unknown.
         last_caught_up_timestamp: i64 [1..] [or -1] [ignorable],
     }
 
     /// A broker with a replica.
     part DescribeQuorumNode {
-        /// Its id.
+        /// The broker ID.
         node_id: i32 [2..],
-        /// Where it listens for the others.
+        /// The broker's inter-broker listeners.
         listeners: Vec<DescribeQuorumListener> [2..],
     }
 
-    /// Where a broker listens.
+    /// A listener of a broker.
     part DescribeQuorumListener {
         /// The listener's name.
         name: Text [2..],
-        /// Its host.
+        /// The listener's host.
         host: Text [2..],
-        /// Its port.
+        /// The listener's port.
         port: u16 [2..],
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: topics page by page (KIP-966).
+//! DescribeTopicPartitions: describes topics and partitions, with pagination (KIP-966).
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,75 +6,75 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The topics to describe, and where to go on.
+    /// A request for one page of topic descriptions.
     request DescribeTopicPartitions DescribeTopicPartitionsRequest -> DescribeTopicPartitionsResponse {
-        /// The topics.
+        /// The topics to describe.
         topics: Vec<TopicRequest> [0..],
-        /// How many partitions to return at most.
+        /// The maximum number of partitions to return.
         response_partition_limit: i32 [0..] [or 2000],
-        /// Where to go on; null for the beginning.
+        /// The first topic and partition to return, or null to start from the beginning.
         cursor: Option<Cursor> [0..] [null 0..],
     }
 
     /// A topic to describe.
     part TopicRequest {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
     }
 
-    /// A place in the list of topics.
+    /// A pagination cursor: a position in the list of topics and partitions.
     part Cursor {
-        /// The topic's name.
+        /// The topic name.
         topic_name: Text [0..],
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
     }
 
     /// One page of topics.
     response DescribeTopicPartitions DescribeTopicPartitionsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<DescribeTopicPartitionsResponseTopic> [0..],
-        /// Where the next page begins; null after the last.
+        /// The cursor for the next page, or null if this is the last page.
         next_cursor: Option<Cursor> [0..] [null 0..],
     }
 
-    /// A topic.
+    /// The description of one topic.
     part DescribeTopicPartitionsResponseTopic {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The topic's name.
+        /// The topic name.
         name: Option<Text> [0..] [null 0..],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [0..] [ignorable],
-        /// Whether it is one of the cluster's own.
+        /// Whether the topic is internal.
         is_internal: bool [0..] [ignorable],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<DescribeTopicPartitionsResponsePartition> [0..],
-        /// A bit set of what the client may do with the topic; the lowest value means that it was not asked.
+        /// A bit field of the client's authorized operations on the topic, or `i32::MIN` if it was not requested.
         topic_authorized_operations: i32 [0..] [or i32::MIN],
     }
 
-    /// A partition.
+    /// The description of one partition.
     part DescribeTopicPartitionsResponsePartition {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// The leader's broker id, or -1.
+        /// The broker ID of the leader, or -1 if it is unknown.
         leader_id: i32 [0..],
-        /// The leader's epoch, or -1.
+        /// The leader epoch, or -1 if it is unknown.
         leader_epoch: i32 [0..] [or -1] [ignorable],
-        /// The replicas' broker ids.
+        /// The broker IDs of all replicas.
         replica_nodes: Vec<i32> [0..],
-        /// The broker ids of the replicas in sync.
+        /// The broker IDs of the in-sync replicas.
         isr_nodes: Vec<i32> [0..],
-        /// Replicas out of sync that may lead still.
+        /// The eligible leader replicas: replicas that are not in sync but may still become leader.
         eligible_leader_replicas: Option<Vec<i32>> [0..] [null 0..],
-        /// The last that might have led.
+        /// The last known eligible leader replicas.
         last_known_elr: Option<Vec<i32>> [0..] [null 0..],
-        /// The broker ids of the replicas that are down.
+        /// The broker IDs of the offline replicas.
         offline_replicas: Vec<i32> [0..] [ignorable],
     }
 }

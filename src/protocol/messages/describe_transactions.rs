@@ -1,49 +1,49 @@
-//! DescribeTransactions: what coordinators know of transactional ids (KIP-664).
+//! DescribeTransactions: describes the state of transactional IDs (KIP-664).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Transactional ids to describe.
+    /// A request to describe transactional IDs.
     request DescribeTransactions DescribeTransactionsRequest -> DescribeTransactionsResponse {
-        /// The ids.
+        /// The transactional IDs to describe.
         transactional_ids: Vec<Text> [0..],
     }
 
-    /// Their states.
+    /// The states of the requested transactional IDs.
     response DescribeTransactions DescribeTransactionsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// Each id.
+        /// The state of each transactional ID.
         transaction_states: Vec<TransactionState> [0..],
     }
 
-    /// One transactional id.
+    /// The state of one transactional ID.
     part TransactionState {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The producer's transactional id.
+        /// The transactional ID.
         transactional_id: Text [0..],
-        /// The name of its state.
+        /// The name of the transaction state.
         transaction_state: Text [0..],
-        /// After how many milliseconds a transaction is aborted.
+        /// The transaction timeout in milliseconds.
         transaction_timeout_ms: i32 [0..],
-        /// When its last transaction began, or -1.
+        /// The start time of the latest transaction, or -1.
         transaction_start_time_ms: i64 [0..],
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
-        /// The partitions of a transaction that is not complete.
+        /// The partitions in the transaction, if it has not completed yet.
         topics: Vec<TopicData> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part TopicData {
-        /// The topic's name.
+        /// The topic name.
         topic: Text [0..],
-        /// The partitions.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 }

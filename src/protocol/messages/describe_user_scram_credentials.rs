@@ -1,51 +1,51 @@
-//! DescribeUserScramCredentials: lists users with passwords (KIP-554).
+//! DescribeUserScramCredentials: lists users' SCRAM credentials (KIP-554).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Which users are wanted.
+    /// A request to describe users' SCRAM credentials.
     request DescribeUserScramCredentials DescribeUserScramCredentialsRequest -> DescribeUserScramCredentialsResponse {
-        /// The users; null or none for all.
+        /// The users to describe, or null or empty for all users.
         users: Option<Vec<UserName>> [0..] [null 0..] [or Some(Vec::new())],
     }
 
-    /// One user.
+    /// A user to describe.
     part UserName {
-        /// The name.
+        /// The user name.
         name: Text [0..],
     }
 
-    /// The users.
+    /// The SCRAM credentials of the requested users.
     response DescribeUserScramCredentials DescribeUserScramCredentialsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
         /// One result for each user.
         results: Vec<DescribeUserScramCredentialsResult> [0..],
     }
 
-    /// What one user has.
+    /// The SCRAM credentials of one user.
     part DescribeUserScramCredentialsResult {
-        /// The name.
+        /// The user name.
         user: Text [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The credentials.
+        /// The user's credentials.
         credential_infos: Vec<CredentialInfo> [0..],
     }
 
-    /// What is not secret of a credential.
+    /// The non-secret properties of a SCRAM credential.
     part CredentialInfo {
-        /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
+        /// The SCRAM mechanism: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
         mechanism: i8 [0..],
-        /// Rounds of the hash.
+        /// The number of hash iterations.
         iterations: i32 [0..],
     }
 }

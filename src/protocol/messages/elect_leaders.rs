@@ -1,53 +1,53 @@
-//! ElectLeaders: lets the preferred replicas lead their partitions (KIP-183, KIP-460).
+//! ElectLeaders: triggers preferred leader election (KIP-183, KIP-460).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The partitions to elect leaders of.
+    /// A request to elect partition leaders.
     request ElectLeaders ElectLeadersRequest -> ElectLeadersResponse {
-        /// 0 elects the preferred replica, 1 any that is there when none is in sync.
+        /// The election type: 0 elects the preferred replica, and 1 (unclean) elects any live replica if none is in sync.
         election_type: i8 [1..],
-        /// The partitions; null for all.
+        /// The partitions to elect leaders for, or null for all partitions.
         topic_partitions: Option<Vec<TopicPartitions>> [0..] [null 0..],
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..] [or 60_000],
     }
 
-    /// Partitions of a topic.
+    /// A set of partitions of one topic.
     part TopicPartitions {
-        /// The name.
+        /// The topic name.
         topic: Text [0..],
-        /// The partitions.
+        /// The partition indexes.
         partitions: Vec<i32> [0..],
     }
 
-    /// The elections.
+    /// The results of the elections.
     response ElectLeaders ElectLeadersResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong with the request as a whole, if anything.
+        /// The top-level error code, or 0 if there was no error.
         error_code: ErrorCode [1..],
-        /// What became of each topic.
+        /// The results for each topic.
         replica_election_results: Vec<ReplicaElectionResult> [0..],
     }
 
-    /// What became of a topic's partitions.
+    /// The results for one topic.
     part ReplicaElectionResult {
-        /// The name.
+        /// The topic name.
         topic: Text [0..],
-        /// What became of each partition.
+        /// The results for each partition.
         partition_result: Vec<PartitionResult> [0..],
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     part PartitionResult {
-        /// The partition.
+        /// The partition index.
         partition_id: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
     }
 }

@@ -5,27 +5,27 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The outcome that the producer wants.
+    /// A request to commit or abort a transaction.
     request EndTxn EndTxnRequest -> EndTxnResponse {
-        /// The producer's transactional id.
+        /// The transactional ID.
         transactional_id: Text [0..],
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
-        /// Commit, or else abort.
+        /// `true` to commit the transaction, `false` to abort it.
         committed: bool [0..],
     }
 
-    /// Whether the outcome stands.
+    /// The result of ending the transaction.
     response EndTxn EndTxnResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The producer's id for its next transaction (KIP-890).
+        /// The producer ID to use for the next transaction (KIP-890).
         producer_id: i64 [5..] [or -1] [ignorable],
-        /// Its epoch for that.
+        /// The producer epoch to use for the next transaction.
         producer_epoch: i16 [5..] [or -1] [ignorable],
     }
 }

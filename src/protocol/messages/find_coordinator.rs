@@ -1,51 +1,51 @@
-//! FindCoordinator: which broker coordinates a group or a transactional id.
+//! FindCoordinator: finds the broker that coordinates a group or a transactional ID.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The keys whose coordinators are wanted.
+    /// A request to find the coordinators of one or more keys.
     request FindCoordinator FindCoordinatorRequest -> FindCoordinatorResponse {
-        /// The group or transactional id.
+        /// The group ID or transactional ID.
         key: Text [0..=3],
-        /// What the keys are: 0 groups, 1 transactional ids, 2 share groups' partitions.
+        /// The key type: 0 for group, 1 for transactional ID, 2 for share group partition.
         key_type: i8 [1..],
-        /// The group or transactional ids.
+        /// The group IDs or transactional IDs.
         coordinator_keys: Vec<Text> [4..],
     }
 
-    /// The coordinators.
+    /// The coordinators of the requested keys.
     response FindCoordinator FindCoordinatorResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..=3],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [1..=3] [null 1..=3] [ignorable],
-        /// The broker's id.
+        /// The broker ID.
         node_id: i32 [0..=3],
-        /// Its host name or address.
+        /// The broker's host name or IP address.
         host: Text [0..=3],
-        /// Its port.
+        /// The broker's port.
         port: i32 [0..=3],
-        /// The coordinators.
+        /// The coordinator of each key.
         coordinators: Vec<Coordinator> [4..],
     }
 
     /// One key's coordinator.
     part Coordinator {
-        /// The group or transactional id.
+        /// The group ID or transactional ID.
         key: Text [4..],
-        /// The broker's id.
+        /// The broker ID.
         node_id: i32 [4..],
-        /// Its host name or address.
+        /// The broker's host name or IP address.
         host: Text [4..],
-        /// Its port.
+        /// The broker's port.
         port: i32 [4..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [4..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [4..] [null 4..] [ignorable],
     }
 }

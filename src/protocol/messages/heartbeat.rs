@@ -1,27 +1,27 @@
-//! Heartbeat: a member of a classic group is alive, and learns of a rebalance.
+//! Heartbeat: keeps the session of a classic group member alive, and notifies the member of a rebalance.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The member that is alive.
+    /// A heartbeat from a member of a classic group.
     request Heartbeat HeartbeatRequest -> HeartbeatResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
         /// The generation that the member belongs to.
         generation_id: i32 [0..],
-        /// The member's id.
+        /// The member ID.
         member_id: Text [0..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [3..] [null 3..],
     }
 
     /// Whether the member still belongs to the group.
     response Heartbeat HeartbeatResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// What went wrong, or that the group rebalances.
+        /// The error code, or 0 if there was no error. `REBALANCE_IN_PROGRESS` means that the member must rejoin.
         error_code: ErrorCode [0..],
     }
 }

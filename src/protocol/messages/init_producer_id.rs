@@ -1,31 +1,31 @@
-//! InitProducerId: a producer's id and epoch (KIP-98, KIP-360).
+//! InitProducerId: assigns a producer ID and epoch (KIP-98, KIP-360).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Asks for a producer id, or for the next epoch of one.
+    /// A request for a new producer ID, or to bump the epoch of an existing one.
     request InitProducerId InitProducerIdRequest -> InitProducerIdResponse {
-        /// The transactional id, if there is one.
+        /// The transactional ID, or null if the producer is not transactional.
         transactional_id: Option<Text> [0..] [null 0..],
-        /// After how many milliseconds the broker aborts a transaction.
+        /// The transaction timeout in milliseconds, after which the broker aborts the transaction.
         transaction_timeout_ms: i32 [0..],
-        /// The producer id to go on with, or -1.
+        /// The producer's current ID, or -1 if it has none.
         producer_id: i64 [3..] [or -1],
-        /// Its epoch, or -1.
+        /// The producer's current epoch, or -1 if it has none.
         producer_epoch: i16 [3..] [or -1],
     }
 
-    /// The producer's id and epoch.
+    /// The assigned producer ID and epoch.
     response InitProducerId InitProducerIdResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..] [or -1],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
     }
 }

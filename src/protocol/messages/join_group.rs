@@ -1,4 +1,4 @@
-//! JoinGroup: becomes a member of a classic group, and waits for its next generation.
+//! JoinGroup: adds a member to a classic group and waits for the group's next generation.
 
 use bytes::Bytes;
 
@@ -7,63 +7,63 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The member, and the protocols that it knows.
+    /// A request to join a group, with the protocols that the member supports.
     request JoinGroup JoinGroupRequest -> JoinGroupResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// Without a heartbeat for so many milliseconds, the member is gone.
+        /// The session timeout in milliseconds. The member is removed if it sends no heartbeat for this long.
         session_timeout_ms: i32 [0..],
-        /// How many milliseconds a rebalance waits for the member to join again; -1 for the session's.
+        /// The time in milliseconds that a rebalance waits for the member to rejoin, or -1 to use the session timeout.
         rebalance_timeout_ms: i32 [1..] [or -1] [ignorable],
-        /// The member's id; empty at first.
+        /// The member ID, which is empty on the first join.
         member_id: Text [0..],
-        /// The id of a static member (KIP-345).
+        /// The group instance ID of a static member, or null for a dynamic member (KIP-345).
         group_instance_id: Option<Text> [5..] [null 5..],
-        /// What kind of group this is: "consumer", "connect" or any other.
+        /// The protocol type, such as "consumer" or "connect".
         protocol_type: Text [0..],
-        /// The protocols that the member knows, the one it likes best first.
+        /// The protocols that the member supports, in order of preference.
         protocols: Vec<JoinGroupRequestProtocol> [0..],
-        /// Why it joins, for people (KIP-800).
+        /// A human-readable reason for joining (KIP-800).
         reason: Option<Text> [8..] [null 8..] [ignorable],
     }
 
-    /// A protocol that a member knows.
+    /// A protocol that a member supports.
     part JoinGroupRequestProtocol {
-        /// Its name.
+        /// The protocol name.
         name: Text [0..],
-        /// What the group's leader needs of the member, in the protocol's own form.
+        /// The protocol-specific member metadata, which is passed to the group leader.
         metadata: Bytes [0..],
     }
 
-    /// The generation that was joined.
+    /// The result of joining the group.
     response JoinGroup JoinGroupResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [2..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The group's generation.
+        /// The generation ID of the group.
         generation_id: i32 [0..] [or -1],
-        /// What kind of group this is.
+        /// The group's protocol type.
         protocol_type: Option<Text> [7..] [null 7..] [ignorable],
-        /// The protocol that all members know.
+        /// The selected protocol, which all members support.
         protocol_name: Option<Text> [0..] [null 7..] [or Some(Text::default())],
-        /// The group's leader, which assigns the partitions.
+        /// The member ID of the group leader, which computes the assignment.
         leader: Text [0..],
-        /// Whether the leader keeps the present assignment (KIP-814).
+        /// Whether the leader must skip computing a new assignment (KIP-814).
         skip_assignment: bool [9..],
-        /// The member's id.
+        /// The member ID.
         member_id: Text [0..],
-        /// All members, for the leader only.
+        /// The group members. This list is only sent to the group leader.
         members: Vec<JoinGroupResponseMember> [0..],
     }
 
-    /// A member, as its leader sees it.
+    /// A group member, as reported to the group leader.
     part JoinGroupResponseMember {
-        /// Its id.
+        /// The member ID.
         member_id: Text [0..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [5..] [null 5..] [ignorable],
-        /// What it said for the chosen protocol.
+        /// The member's metadata for the selected protocol.
         metadata: Bytes [0..],
     }
 }

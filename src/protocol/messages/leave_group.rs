@@ -1,47 +1,47 @@
-//! LeaveGroup: members leave a classic group, or are made to (KIP-345).
+//! LeaveGroup: removes members from a classic group, at their own request or an administrator's (KIP-345).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The members that leave.
+    /// A request to remove members from a group.
     request LeaveGroup LeaveGroupRequest -> LeaveGroupResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// The member.
+        /// The member ID.
         member_id: Text [0..=2],
-        /// The members.
+        /// The members to remove.
         members: Vec<MemberIdentity> [3..],
     }
 
-    /// A member that leaves.
+    /// A member to remove from the group.
     part MemberIdentity {
-        /// Its id; may be empty for a static member.
+        /// The member ID, which may be empty for a static member.
         member_id: Text [3..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [3..] [null 3..],
-        /// Why it leaves, for people (KIP-800).
+        /// A human-readable reason for leaving (KIP-800).
         reason: Option<Text> [5..] [null 5..] [ignorable],
     }
 
-    /// The members that left.
+    /// The results of removing the members.
     response LeaveGroup LeaveGroupResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// What became of each member.
+        /// The results for each member.
         members: Vec<MemberResponse> [3..],
     }
 
-    /// What became of one member.
+    /// The result for one member.
     part MemberResponse {
-        /// Its id.
+        /// The member ID.
         member_id: Text [3..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [3..] [null 3..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [3..],
     }
 }

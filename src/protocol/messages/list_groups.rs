@@ -1,37 +1,37 @@
-//! ListGroups: the groups that this broker coordinates.
+//! ListGroups: lists the groups that a broker coordinates.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Which groups.
+    /// A request to list groups.
     request ListGroups ListGroupsRequest -> ListGroupsResponse {
-        /// Only groups in one of these states; none for all (KIP-518).
+        /// The group states to list, or empty for all states (KIP-518).
         states_filter: Vec<Text> [4..],
-        /// Only groups of one of these types; none for all (KIP-848).
+        /// The group types to list, or empty for all types (KIP-848).
         types_filter: Vec<Text> [5..],
     }
 
-    /// The groups.
+    /// The list of matching groups.
     response ListGroups ListGroupsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// Each group.
+        /// The groups that match the filters.
         groups: Vec<ListedGroup> [0..],
     }
 
-    /// One group.
+    /// The summary of one group.
     part ListedGroup {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// What kind of group it is.
+        /// The group's protocol type.
         protocol_type: Text [0..],
-        /// Its state.
+        /// The group state.
         group_state: Text [4..] [ignorable],
-        /// Its type: classic or consumer.
+        /// The group type: classic or consumer.
         group_type: Text [5..] [ignorable],
     }
 }

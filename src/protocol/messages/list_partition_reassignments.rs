@@ -1,55 +1,55 @@
-//! ListPartitionReassignments: the moves of replicas that are under way (KIP-455).
+//! ListPartitionReassignments: lists the partition reassignments in progress (KIP-455).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The partitions that are asked about.
+    /// A request to list the reassignments in progress.
     request ListPartitionReassignments ListPartitionReassignmentsRequest -> ListPartitionReassignmentsResponse {
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..] [or 60_000],
-        /// The topics; null for all.
+        /// The requested topics, or null for all topics.
         topics: Option<Vec<ListPartitionReassignmentsTopics>> [0..] [null 0..],
     }
 
-    /// A topic that is asked about.
+    /// A topic to list reassignments for.
     part ListPartitionReassignmentsTopics {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// Its partitions.
+        /// The partition indexes.
         partition_indexes: Vec<i32> [0..],
     }
 
-    /// What is under way.
+    /// The reassignments in progress.
     response ListPartitionReassignments ListPartitionReassignmentsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// The topics of which partitions move.
+        /// The topics that have reassignments in progress.
         topics: Vec<OngoingTopicReassignment> [0..],
     }
 
-    /// A topic of which partitions move.
+    /// The reassignments in progress for one topic.
     part OngoingTopicReassignment {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The partitions that are being reassigned.
         partitions: Vec<OngoingPartitionReassignment> [0..],
     }
 
-    /// A partition that moves.
+    /// The reassignment in progress for one partition.
     part OngoingPartitionReassignment {
-        /// The partition.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// All its replicas, those that are to go included.
+        /// All current replicas, including those being removed.
         replicas: Vec<i32> [0..],
-        /// Those that it did not have before.
+        /// The replicas being added.
         adding_replicas: Vec<i32> [0..],
-        /// Those that are to go.
+        /// The replicas being removed.
         removing_replicas: Vec<i32> [0..],
     }
 }

@@ -1,41 +1,41 @@
-//! ListTransactions: the transactional ids that a broker coordinates (KIP-664).
+//! ListTransactions: lists the transactional IDs that a broker coordinates (KIP-664).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Which ids to list. An empty filter lets all pass.
+    /// A request to list transactional IDs. An empty filter matches everything.
     request ListTransactions ListTransactionsRequest -> ListTransactionsResponse {
-        /// Names of states.
+        /// The transaction states to filter by.
         state_filters: Vec<Text> [0..],
-        /// Producer ids.
+        /// The producer IDs to filter by.
         producer_id_filters: Vec<i64> [0..],
-        /// Only transactions that began more than so many milliseconds ago (KIP-994).
+        /// If set, lists only transactions that started more than this many milliseconds ago (KIP-994).
         duration_filter: i64 [1..] [or -1],
-        /// A regular expression for the whole id (KIP-1152).
+        /// A regular expression that must match the whole transactional ID (KIP-1152).
         transactional_id_pattern: Option<Text> [2..] [null 2..],
     }
 
-    /// The ids.
+    /// The list of matching transactional IDs.
     response ListTransactions ListTransactionsResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// Names that no state has.
+        /// The state filters that do not name a known transaction state.
         unknown_state_filters: Vec<Text> [0..],
-        /// Each id.
+        /// The state of each matching transactional ID.
         transaction_states: Vec<TransactionState> [0..],
     }
 
-    /// One transactional id.
+    /// The summary of one transactional ID.
     part TransactionState {
-        /// The producer's transactional id.
+        /// The transactional ID.
         transactional_id: Text [0..],
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The name of its state.
+        /// The name of the transaction state.
         transaction_state: Text [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics, partitions and their leaders.
+//! Metadata: describes brokers, topics, partitions and their leaders.
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,87 +6,87 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The topics to describe.
+    /// A request for cluster and topic metadata.
     request Metadata MetadataRequest -> MetadataResponse {
-        /// The topics; null for all (in version 0: none for all).
+        /// The requested topics, or null for all topics. In version 0, an empty list means all topics.
         topics: Option<Vec<MetadataRequestTopic>> [0..] [null 1..],
-        /// Whether to create topics that do not exist, if the broker does that.
+        /// Whether to create missing topics, if the broker has auto-creation enabled.
         allow_auto_topic_creation: bool [4..] [or true],
-        /// Whether to say what the client may do with the cluster.
+        /// Whether to include the client's authorized operations on the cluster.
         include_cluster_authorized_operations: bool [8..=10],
-        /// Whether to say what the client may do with each topic.
+        /// Whether to include the client's authorized operations on each topic.
         include_topic_authorized_operations: bool [8..],
     }
 
-    /// A topic to describe, by name or id.
+    /// A topic to describe, identified by name or by ID.
     part MetadataRequestTopic {
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [10..] [ignorable],
-        /// The topic's name; null where it is asked by id.
+        /// The topic name, or null if the topic is requested by ID.
         name: Option<Text> [0..] [null 10..],
     }
 
-    /// The cluster as the broker knows it.
+    /// The broker's view of the cluster metadata.
     response Metadata MetadataResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [3..] [ignorable],
-        /// The brokers.
+        /// The brokers in the cluster.
         brokers: Vec<MetadataResponseBroker> [0..],
-        /// The cluster's id.
+        /// The cluster ID.
         cluster_id: Option<Text> [2..] [null 2..] [ignorable],
-        /// A broker that takes administrative requests.
+        /// The ID of a broker that accepts admin requests.
         controller_id: i32 [1..] [or -1] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<MetadataResponseTopic> [0..],
-        /// A bit set of what the client may do with the cluster; the lowest value means that it was not asked.
+        /// A bit field of the client's authorized operations on the cluster, or `i32::MIN` if it was not requested.
         cluster_authorized_operations: i32 [8..=10] [or i32::MIN],
-        /// What went wrong with the request as a whole, if anything.
+        /// The top-level error code, or 0 if there was no error.
         error_code: ErrorCode [13..] [ignorable],
     }
 
-    /// A broker.
+    /// The metadata of one broker.
     part MetadataResponseBroker {
-        /// The broker's id.
+        /// The broker ID.
         node_id: i32 [0..],
-        /// Its host name or address.
+        /// The broker's host name or IP address.
         host: Text [0..],
-        /// Its port.
+        /// The broker's port.
         port: i32 [0..],
-        /// Its rack, if it has one.
+        /// The broker's rack, or null if it has none.
         rack: Option<Text> [1..] [null 1..] [ignorable],
     }
 
-    /// A topic.
+    /// The metadata of one topic.
     part MetadataResponseTopic {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The topic's name; null if it was asked by an id that is not known.
+        /// The topic name, or null if the topic was requested by an unknown ID.
         name: Option<Text> [0..] [null 12..],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [10..] [ignorable],
-        /// Whether it is one of the cluster's own.
+        /// Whether the topic is internal.
         is_internal: bool [1..] [ignorable],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<MetadataResponsePartition> [0..],
-        /// A bit set of what the client may do with the topic; the lowest value means that it was not asked.
+        /// A bit field of the client's authorized operations on the topic, or `i32::MIN` if it was not requested.
         topic_authorized_operations: i32 [8..] [or i32::MIN],
     }
 
-    /// A partition.
+    /// The metadata of one partition.
     part MetadataResponsePartition {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// The leader's broker id, or -1.
+        /// The broker ID of the leader, or -1 if it is unknown.
         leader_id: i32 [0..],
-        /// The leader's epoch, or -1.
+        /// The leader epoch, or -1 if it is unknown.
         leader_epoch: i32 [7..] [or -1] [ignorable],
-        /// The replicas' broker ids.
+        /// The broker IDs of all replicas.
         replica_nodes: Vec<i32> [0..],
-        /// The broker ids of the replicas in sync.
+        /// The broker IDs of the in-sync replicas.
         isr_nodes: Vec<i32> [0..],
-        /// The broker ids of the replicas that are down.
+        /// The broker IDs of the offline replicas.
         offline_replicas: Vec<i32> [5..] [ignorable],
     }
 }

@@ -1,7 +1,7 @@
-//! The messages, one file an API, request and response from one declaration each.
+//! The Kafka messages, with one file per API and one declaration per request and response.
 //!
-//! Names are Kafka's, in snake case. Absent and tagged fields take their defaults; `None` is null.
-//! Versions above those of [`super::api`] are not declared.
+//! Names follow Kafka's, converted to snake case. Absent fields, including absent tagged fields, take their default values. `None` represents null.
+//! Versions newer than those in [`super::api`] are not declared.
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

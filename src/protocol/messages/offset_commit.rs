@@ -6,67 +6,67 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Offsets to remember.
+    /// A request to commit a group's offsets.
     request OffsetCommit OffsetCommitRequest -> OffsetCommitResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// The member's generation, or its epoch in a consumer group (KIP-848); -1 for a client that is no member.
+        /// The generation ID (classic group) or member epoch (consumer group, KIP-848), or -1 if the client is not a group member.
         generation_id_or_member_epoch: i32 [1..] [or -1] [ignorable],
-        /// The member's id.
+        /// The member ID.
         member_id: Text [1..] [ignorable],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [7..] [null 7..],
-        /// For how many milliseconds the offsets are kept; -1 for the broker's setting.
+        /// The offset retention time in milliseconds, or -1 to use the broker's setting.
         retention_time_ms: i64 [2..=4] [or -1] [ignorable],
-        /// The topics.
+        /// The requested topics.
         topics: Vec<OffsetCommitRequestTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part OffsetCommitRequestTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..=9] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [10..] [ignorable],
-        /// The partitions.
+        /// The requested partitions.
         partitions: Vec<OffsetCommitRequestPartition> [0..],
     }
 
-    /// The offset of one partition.
+    /// The offset to commit for one partition.
     part OffsetCommitRequestPartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
         /// The offset of the next record to read.
         committed_offset: i64 [0..],
-        /// The leader epoch of the last record read, or -1.
+        /// The leader epoch of the last consumed record, or -1 if it is unknown.
         committed_leader_epoch: i32 [6..] [or -1] [ignorable],
-        /// Anything the client wants to keep with it.
+        /// Arbitrary client metadata to store with the offset.
         committed_metadata: Option<Text> [0..] [null 0..],
     }
 
-    /// What became of the offsets.
+    /// The results for each requested partition.
     response OffsetCommit OffsetCommitResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [3..] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<OffsetCommitResponseTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part OffsetCommitResponseTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..=9] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [10..] [ignorable],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<OffsetCommitResponsePartition> [0..],
     }
 
-    /// What became of one partition's offset.
+    /// The result for one partition.
     part OffsetCommitResponsePartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
     }
 }

@@ -1,55 +1,55 @@
-//! OffsetDelete: deletes a group's offsets of topics that it does not read any more (KIP-496).
+//! OffsetDelete: deletes a group's committed offsets for topics that it is no longer subscribed to (KIP-496).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Offsets to forget.
+    /// A request to delete committed offsets.
     request OffsetDelete OffsetDeleteRequest -> OffsetDeleteResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// The topics.
+        /// The requested topics.
         topics: Vec<OffsetDeleteRequestTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part OffsetDeleteRequestTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The requested partitions.
         partitions: Vec<OffsetDeleteRequestPartition> [0..],
     }
 
-    /// One partition.
+    /// A partition whose committed offset is to be deleted.
     part OffsetDeleteRequestPartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
     }
 
-    /// What became of the offsets.
+    /// The results for each requested partition.
     response OffsetDelete OffsetDeleteResponse {
-        /// What went wrong with the group, if anything.
+        /// The group-level error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<OffsetDeleteResponseTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part OffsetDeleteResponseTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<OffsetDeleteResponsePartition> [0..],
     }
 
-    /// What became of one partition's offset.
+    /// The result for one partition.
     part OffsetDeleteResponsePartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! OffsetFetch: the committed offsets of groups.
+//! OffsetFetch: returns the committed offsets of groups.
 
 use crate::ids::TopicId;
 use crate::protocol::error_code::ErrorCode;
@@ -6,113 +6,113 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The groups and partitions whose offsets are wanted.
+    /// A request for the committed offsets of one or more groups.
     request OffsetFetch OffsetFetchRequest -> OffsetFetchResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..=7],
-        /// The topics; null for all.
+        /// The requested topics, or null for all topics.
         topics: Option<Vec<OffsetFetchRequestTopic>> [0..=7] [null 2..=7] [or Some(Vec::new())],
-        /// The groups.
+        /// The groups to fetch offsets for.
         groups: Vec<OffsetFetchRequestGroup> [8..],
-        /// Whether an offset that an open transaction may still change is refused (KIP-447).
+        /// Whether to return an error for offsets that an open transaction may still change (KIP-447).
         require_stable: bool [7..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part OffsetFetchRequestTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..=7],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partition_indexes: Vec<i32> [0..=7],
     }
 
-    /// One group.
+    /// The offsets to fetch for one group.
     part OffsetFetchRequestGroup {
-        /// The group.
+        /// The group ID.
         group_id: Text [8..],
-        /// The member that asks, in a group of the consumer protocol (KIP-848).
+        /// The ID of the requesting member, if the group uses the consumer protocol (KIP-848).
         member_id: Option<Text> [9..] [null 9..] [ignorable],
-        /// That member's epoch, or -1.
+        /// The epoch of the requesting member, or -1.
         member_epoch: i32 [9..] [or -1] [ignorable],
-        /// The topics; null for all.
+        /// The requested topics, or null for all topics.
         topics: Option<Vec<OffsetFetchRequestTopics>> [8..] [null 8..] [or Some(Vec::new())],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part OffsetFetchRequestTopics {
-        /// The topic's name.
+        /// The topic name.
         name: Text [8..=9] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [10..] [ignorable],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partition_indexes: Vec<i32> [8..],
     }
 
-    /// The offsets.
+    /// The committed offsets.
     response OffsetFetch OffsetFetchResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [3..] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<OffsetFetchResponseTopic> [0..=7],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [2..=7] [ignorable],
-        /// The groups.
+        /// The results for each group.
         groups: Vec<OffsetFetchResponseGroup> [8..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part OffsetFetchResponseTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..=7],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<OffsetFetchResponsePartition> [0..=7],
     }
 
-    /// The offset of one partition.
+    /// The committed offset of one partition.
     part OffsetFetchResponsePartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..=7],
         /// The offset of the next record to read, or -1 if none was committed.
         committed_offset: i64 [0..=7],
-        /// The leader epoch of the last record read, or -1.
+        /// The leader epoch of the last consumed record, or -1 if it is unknown.
         committed_leader_epoch: i32 [5..=7] [or -1] [ignorable],
-        /// What the client kept with it.
+        /// The client metadata stored with the offset.
         metadata: Option<Text> [0..=7] [null 0..=7],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..=7],
     }
 
     /// One group's offsets.
     part OffsetFetchResponseGroup {
-        /// The group.
+        /// The group ID.
         group_id: Text [8..],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<OffsetFetchResponseTopics> [8..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [8..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part OffsetFetchResponseTopics {
-        /// The topic's name.
+        /// The topic name.
         name: Text [8..=9] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [10..] [ignorable],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<OffsetFetchResponsePartitions> [8..],
     }
 
-    /// The offset of one partition.
+    /// The committed offset of one partition.
     part OffsetFetchResponsePartitions {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [8..],
         /// The offset of the next record to read, or -1 if none was committed.
         committed_offset: i64 [8..],
-        /// The leader epoch of the last record read, or -1.
+        /// The leader epoch of the last consumed record, or -1 if it is unknown.
         committed_leader_epoch: i32 [8..] [or -1] [ignorable],
-        /// What the client kept with it.
+        /// The client metadata stored with the offset.
         metadata: Option<Text> [8..] [null 8..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [8..],
     }
 }

@@ -1,61 +1,61 @@
-//! OffsetForLeaderEpoch: where a leader epoch ends (KIP-101, KIP-320).
+//! OffsetForLeaderEpoch: returns the end offset of a leader epoch (KIP-101, KIP-320).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The epochs whose ends are wanted.
+    /// A request for the end offsets of leader epochs.
     request OffsetForLeaderEpoch OffsetForLeaderEpochRequest -> OffsetForLeaderEpochResponse {
-        /// A follower's broker id, or -1 for a consumer.
+        /// The broker ID of the follower, or -1 for a consumer.
         replica_id: i32 [3..] [or -2] [ignorable],
-        /// The topics.
+        /// The requested topics.
         topics: Vec<OffsetForLeaderTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part OffsetForLeaderTopic {
-        /// The topic's name.
+        /// The topic name.
         topic: Text [0..],
-        /// The partitions.
+        /// The requested partitions.
         partitions: Vec<OffsetForLeaderPartition> [0..],
     }
 
-    /// The epoch in question in one partition.
+    /// The leader epoch to look up in one partition.
     part OffsetForLeaderPartition {
-        /// The partition's number.
+        /// The partition index.
         partition: i32 [0..],
-        /// The leader epoch that the client knows, or -1 for none.
+        /// The current leader epoch as known to the client, or -1 if it is unknown.
         current_leader_epoch: i32 [2..] [or -1] [ignorable],
-        /// The epoch whose end is wanted.
+        /// The leader epoch whose end offset is requested.
         leader_epoch: i32 [0..],
     }
 
-    /// Where the epochs end.
+    /// The end offsets of the requested leader epochs.
     response OffsetForLeaderEpoch OffsetForLeaderEpochResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [2..] [ignorable],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<OffsetForLeaderTopicResult> [0..],
     }
 
-    /// One topic's part of the answer.
+    /// The results for one topic.
     part OffsetForLeaderTopicResult {
-        /// The topic's name.
+        /// The topic name.
         topic: Text [0..],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<EpochEndOffset> [0..],
     }
 
-    /// Where the epoch ends in one partition.
+    /// The end offset of a leader epoch in one partition.
     part EpochEndOffset {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The partition's number.
+        /// The partition index.
         partition: i32 [0..],
-        /// The epoch that ends there: the one asked for or the last below it; -1 if there is none.
+        /// The largest leader epoch that is not greater than the requested one, or -1 if there is none.
         leader_epoch: i32 [1..] [or -1] [ignorable],
-        /// Where it ends, or -1.
+        /// The end offset of the epoch, or -1.
         end_offset: i64 [0..] [or -1],
     }
 }

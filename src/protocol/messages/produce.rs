@@ -6,13 +6,13 @@ use crate::protocol::value::{Records, Text};
 use crate::protocol::wire::message;
 
 message! {
-    /// Batches to append.
+    /// A request to append record batches.
     request Produce ProduceRequest -> ProduceResponse {
-        /// The transactional id, if there is one.
+        /// The transactional ID, or null if the producer is not transactional.
         transactional_id: Option<Text> [3..] [null 3..],
-        /// Which acknowledgements to wait for: 0 none (and no response), 1 the leader's, -1 the quorum's.
+        /// The required acknowledgments: 0 for none (no response is sent), 1 for the leader, -1 for a quorum.
         acks: i16 [0..],
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..],
         /// The batches, by topic.
         topic_data: Vec<TopicProduceData> [0..],
@@ -20,9 +20,9 @@ message! {
 
     /// The batches for one topic.
     part TopicProduceData {
-        /// The name.
+        /// The topic name.
         name: Text [0..=12] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [13..] [ignorable],
         /// The batches, by partition.
         partition_data: Vec<PartitionProduceData> [0..],
@@ -30,77 +30,77 @@ message! {
 
     /// The batch for one partition.
     part PartitionProduceData {
-        /// The partition's number.
+        /// The partition index.
         index: i32 [0..],
-        /// Exactly one batch.
+        /// The records to append, which must be exactly one batch.
         records: Option<Records> [0..] [null 0..],
     }
 
-    /// Where the batches went.
+    /// The results of appending the batches.
     response Produce ProduceResponse {
-        /// What became of each.
+        /// The results for each topic.
         responses: Vec<TopicProduceResponse> [0..],
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// Where the leaders named above are reached.
+        /// The endpoints of the brokers referenced in `current_leader` fields.
         node_endpoints: Vec<NodeEndpoint> [10..] [tag 0],
     }
 
-    /// One topic's part of the answer.
+    /// The results for one topic.
     part TopicProduceResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..=12] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [13..] [ignorable],
-        /// Where the batches went, by partition.
+        /// The results for each partition.
         partition_responses: Vec<PartitionProduceResponse> [0..],
     }
 
-    /// Where one partition's batch went.
+    /// The result for one partition.
     part PartitionProduceResponse {
-        /// The partition's number.
+        /// The partition index.
         index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
         /// The offset of the batch's first record, or -1.
         base_offset: i64 [0..],
-        /// The broker's time if the topic uses it, else -1.
+        /// The append timestamp if the topic uses `LogAppendTime`, and -1 otherwise.
         log_append_time_ms: i64 [2..] [or -1] [ignorable],
-        /// Where the partition begins, or -1.
+        /// The log start offset, or -1 if it is unknown.
         log_start_offset: i64 [5..] [or -1] [ignorable],
-        /// The records that made the broker refuse the batch.
+        /// The records that caused the batch to be rejected.
         record_errors: Vec<BatchIndexAndErrorMessage> [8..] [ignorable],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [8..] [null 8..] [ignorable],
-        /// The leader, when the client asked another broker.
+        /// The current leader, set if the request was sent to a broker that is not the leader.
         current_leader: LeaderIdAndEpoch [10..] [tag 0],
     }
 
-    /// A record that made the broker refuse its batch (KIP-467).
+    /// A record that caused its batch to be rejected (KIP-467).
     part BatchIndexAndErrorMessage {
-        /// The record's number in its batch.
+        /// The index of the record in its batch.
         batch_index: i32 [8..],
-        /// What is wrong with it.
+        /// The error message for the record.
         batch_index_error_message: Option<Text> [8..] [null 8..],
     }
 
-    /// The present leader of a partition (KIP-951).
+    /// The current leader of a partition (KIP-951).
     part LeaderIdAndEpoch {
-        /// The leader's broker id, or -1.
+        /// The broker ID of the leader, or -1 if it is unknown.
         leader_id: i32 [10..] [or -1],
-        /// The leader's epoch, or -1.
+        /// The leader epoch, or -1 if it is unknown.
         leader_epoch: i32 [10..] [or -1],
     }
 
-    /// Where a leader named in the response is reached (KIP-951).
+    /// The endpoint of a leader that the response refers to (KIP-951).
     part NodeEndpoint {
-        /// The broker's id.
+        /// The broker ID.
         node_id: i32 [10..],
-        /// Its host name or address.
+        /// The broker's host name or IP address.
         host: Text [10..],
-        /// Its port.
+        /// The broker's port.
         port: i32 [10..],
-        /// Its rack, if it has one.
+        /// The broker's rack, or null if it has none.
         rack: Option<Text> [10..] [null 10..],
     }
 }

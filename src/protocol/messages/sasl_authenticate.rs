@@ -1,4 +1,4 @@
-//! SaslAuthenticate: one step of the exchange that the mechanism prescribes (KIP-152, KIP-368).
+//! SaslAuthenticate: performs one step of the SASL authentication exchange (KIP-152, KIP-368).
 
 use bytes::Bytes;
 
@@ -7,21 +7,21 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The client's part of the step.
+    /// The client's message in one step of the SASL exchange.
     request SaslAuthenticate SaslAuthenticateRequest -> SaslAuthenticateResponse {
-        /// As the mechanism says.
+        /// The SASL authentication bytes, as defined by the mechanism.
         auth_bytes: Bytes [0..],
     }
 
-    /// The broker's part.
+    /// The broker's message in one step of the SASL exchange.
     response SaslAuthenticate SaslAuthenticateResponse {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// As the mechanism says.
+        /// The SASL authentication bytes, as defined by the mechanism.
         auth_bytes: Bytes [0..],
-        /// For how many milliseconds the client stays authenticated; 0: as long as it is connected.
+        /// The time in milliseconds until the client must reauthenticate, or 0 if the session does not expire.
         session_lifetime_ms: i64 [1..],
     }
 }

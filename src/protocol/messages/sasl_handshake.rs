@@ -1,21 +1,21 @@
-//! SaslHandshake: a client chooses the mechanism by which it authenticates.
+//! SaslHandshake: selects the SASL mechanism that a client authenticates with.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The client's choice.
+    /// A request to use a SASL mechanism.
     request SaslHandshake SaslHandshakeRequest -> SaslHandshakeResponse {
-        /// The mechanism's name.
+        /// The name of the SASL mechanism.
         mechanism: Text [0..],
     }
 
-    /// Whether it can be used.
+    /// Whether the broker supports the requested mechanism.
     response SaslHandshake SaslHandshakeResponse {
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The mechanisms that can be used.
+        /// The mechanisms that the broker supports.
         mechanisms: Vec<Text> [0..],
     }
 }

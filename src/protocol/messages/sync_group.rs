@@ -1,4 +1,4 @@
-//! SyncGroup: the leader of a classic group hands in the assignment, and each member gets its part.
+//! SyncGroup: the leader of a classic group submits the assignments, and each member receives its own.
 
 use bytes::Bytes;
 
@@ -7,43 +7,43 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The assignment, from the leader; nothing from the others.
+    /// A request for the member's assignment. The group leader's request also carries the assignments of all members.
     request SyncGroup SyncGroupRequest -> SyncGroupResponse {
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// The generation that was joined.
+        /// The generation that the member joined.
         generation_id: i32 [0..],
-        /// The member's id.
+        /// The member ID.
         member_id: Text [0..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [3..] [null 3..],
-        /// What kind of group the member takes this for.
+        /// The group's protocol type, as known to the member.
         protocol_type: Option<Text> [5..] [null 5..] [ignorable],
-        /// The protocol that the member takes for chosen.
+        /// The selected protocol, as known to the member.
         protocol_name: Option<Text> [5..] [null 5..] [ignorable],
-        /// Each member's share.
+        /// The assignment of each member. Only the group leader sends these.
         assignments: Vec<SyncGroupRequestAssignment> [0..],
     }
 
-    /// One member's share.
+    /// The assignment of one member.
     part SyncGroupRequestAssignment {
-        /// The member.
+        /// The member ID.
         member_id: Text [0..],
-        /// Its share, in the protocol's own form.
+        /// The member's assignment, in a protocol-specific encoding.
         assignment: Bytes [0..],
     }
 
-    /// The member's share.
+    /// The assignment for the requesting member.
     response SyncGroup SyncGroupResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [1..] [ignorable],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// What kind of group this is.
+        /// The group's protocol type.
         protocol_type: Option<Text> [5..] [null 5..] [ignorable],
-        /// The chosen protocol.
+        /// The name of the selected protocol.
         protocol_name: Option<Text> [5..] [null 5..] [ignorable],
-        /// The share, in the protocol's own form.
+        /// The member's assignment, in a protocol-specific encoding.
         assignment: Bytes [0..],
     }
 }

@@ -6,71 +6,71 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Offsets that count if the transaction commits.
+    /// A request to commit offsets that take effect only if the transaction commits.
     request TxnOffsetCommit TxnOffsetCommitRequest -> TxnOffsetCommitResponse {
-        /// The producer's transactional id.
+        /// The transactional ID.
         transactional_id: Text [0..],
-        /// The group.
+        /// The group ID.
         group_id: Text [0..],
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
-        /// The generation or epoch of the member that has read the records, or -1.
+        /// The generation ID or member epoch of the consumer that read the records, or -1.
         generation_id_or_member_epoch: i32 [3..] [or -1],
-        /// That member's id.
+        /// The member ID of the consumer that read the records.
         member_id: Text [3..],
-        /// The id of a static member.
+        /// The group instance ID of a static member, or null for a dynamic member.
         group_instance_id: Option<Text> [3..] [null 3..],
-        /// The topics.
+        /// The requested topics.
         topics: Vec<TxnOffsetCommitRequestTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part TxnOffsetCommitRequestTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..=5] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [6..] [ignorable],
-        /// The partitions.
+        /// The requested partitions.
         partitions: Vec<TxnOffsetCommitRequestPartition> [0..],
     }
 
-    /// The offset of one partition.
+    /// The offset to commit for one partition.
     part TxnOffsetCommitRequestPartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
         /// The offset of the next record to read.
         committed_offset: i64 [0..],
-        /// The leader epoch of the last record read, or -1.
+        /// The leader epoch of the last consumed record, or -1 if it is unknown.
         committed_leader_epoch: i32 [2..] [or -1] [ignorable],
-        /// Anything the client wants to keep with it.
+        /// Arbitrary client metadata to store with the offset.
         committed_metadata: Option<Text> [0..] [null 0..],
     }
 
-    /// What became of the offsets.
+    /// The results for each requested partition.
     response TxnOffsetCommit TxnOffsetCommitResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<TxnOffsetCommitResponseTopic> [0..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part TxnOffsetCommitResponseTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..=5] [ignorable],
-        /// The topic's id.
+        /// The topic ID.
         topic_id: TopicId [6..] [ignorable],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<TxnOffsetCommitResponsePartition> [0..],
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     part TxnOffsetCommitResponsePartition {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
     }
 }

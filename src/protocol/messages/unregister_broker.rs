@@ -1,23 +1,23 @@
-//! UnregisterBroker: takes a broker out of the cluster (KIP-500).
+//! UnregisterBroker: removes a broker from the cluster (KIP-500).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The broker that has left.
+    /// A request to unregister a broker.
     request UnregisterBroker UnregisterBrokerRequest -> UnregisterBrokerResponse {
-        /// Its id.
+        /// The ID of the broker to unregister.
         broker_id: i32 [0..],
     }
 
-    /// Whether it is forgotten.
+    /// The result of unregistering the broker.
     response UnregisterBroker UnregisterBrokerResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
     }
 }

@@ -1,51 +1,51 @@
-//! UpdateFeatures: changes the levels of features that the whole cluster has (KIP-584, KIP-778).
+//! UpdateFeatures: changes cluster-wide feature levels (KIP-584, KIP-778).
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// The features to change.
+    /// A request to change feature levels.
     request UpdateFeatures UpdateFeaturesRequest -> UpdateFeaturesResponse {
-        /// For how many milliseconds the broker may work on it.
+        /// The request timeout in milliseconds.
         timeout_ms: i32 [0..] [or 60_000],
-        /// The features.
+        /// The feature updates to apply.
         feature_updates: Vec<FeatureUpdateKey> [0..],
-        /// Whether only to say if it could be done.
+        /// Whether to validate the request without applying it.
         validate_only: bool [1..],
     }
 
-    /// One feature.
+    /// An update to one feature.
     part FeatureUpdateKey {
-        /// Its name.
+        /// The feature name.
         feature: Text [0..],
-        /// The level that it is to have; below 1, none.
+        /// The new feature level. A value below 1 disables the feature.
         max_version_level: i16 [0..],
-        /// Whether the level may go down.
+        /// Whether the feature level may be downgraded.
         allow_downgrade: bool [0..=0],
-        /// 1 only goes up, 2 goes down if nothing is lost, 3 goes down whatever is lost.
+        /// The upgrade type: 1 for upgrade only, 2 for a safe (lossless) downgrade, 3 for an unsafe (lossy) downgrade.
         upgrade_type: i8 [1..] [or 1],
     }
 
-    /// What became of it.
+    /// The results of the feature updates.
     response UpdateFeatures UpdateFeaturesResponse {
-        /// For how many milliseconds a quota delays the client.
+        /// The time in milliseconds for which the request was throttled by a quota.
         throttle_time_ms: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
-        /// What became of each feature.
+        /// The results for each feature.
         results: Vec<UpdatableFeatureResult> [0..=1] [ignorable],
     }
 
-    /// What became of one feature.
+    /// The result for one feature.
     part UpdatableFeatureResult {
-        /// Its name.
+        /// The feature name.
         feature: Text [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
-        /// The error in words, if there is one.
+        /// The error message, or null if there is none.
         error_message: Option<Text> [0..] [null 0..],
     }
 }

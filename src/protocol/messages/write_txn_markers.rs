@@ -1,67 +1,67 @@
-//! WriteTxnMarkers: ends transactions in partitions.
+//! WriteTxnMarkers: writes the markers that end transactions in partitions.
 
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::protocol::wire::message;
 
 message! {
-    /// Markers to write.
+    /// A request to write transaction markers.
     request WriteTxnMarkers WriteTxnMarkersRequest -> WriteTxnMarkersResponse {
-        /// The markers.
+        /// The markers to write.
         markers: Vec<WritableTxnMarker> [0..],
     }
 
-    /// The end of one producer's transaction.
+    /// A marker that ends one producer's transaction.
     part WritableTxnMarker {
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The producer's epoch.
+        /// The producer epoch.
         producer_epoch: i16 [0..],
-        /// Commit, or else abort.
+        /// `true` to commit the transaction, `false` to abort it.
         transaction_result: bool [0..],
-        /// The topics.
+        /// The requested topics.
         topics: Vec<WritableTxnMarkerTopic> [0..],
         /// The leader epoch of the coordinator's partition.
         coordinator_epoch: i32 [0..],
-        /// The version of the protocol that the transaction used (KIP-1228).
+        /// The transaction protocol version that the transaction used (KIP-1228).
         transaction_version: i8 [2..] [ignorable],
     }
 
-    /// Partitions of one topic.
+    /// A set of partitions of one topic.
     part WritableTxnMarkerTopic {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions' numbers.
+        /// The partition indexes.
         partition_indexes: Vec<i32> [0..],
     }
 
-    /// What became of the markers.
+    /// The results of writing the markers.
     response WriteTxnMarkers WriteTxnMarkersResponse {
-        /// The markers.
+        /// The results for each marker.
         markers: Vec<WritableTxnMarkerResult> [0..],
     }
 
-    /// What became of one producer's markers.
+    /// The results for one producer's marker.
     part WritableTxnMarkerResult {
-        /// The producer's id.
+        /// The producer ID.
         producer_id: i64 [0..],
-        /// The topics.
+        /// The results for each topic.
         topics: Vec<WritableTxnMarkerTopicResult> [0..],
     }
 
-    /// Partitions of one topic.
+    /// The results for one topic.
     part WritableTxnMarkerTopicResult {
-        /// The topic's name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The results for each partition.
         partitions: Vec<WritableTxnMarkerPartitionResult> [0..],
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     part WritableTxnMarkerPartitionResult {
-        /// The partition's number.
+        /// The partition index.
         partition_index: i32 [0..],
-        /// What went wrong, if anything.
+        /// The error code, or 0 if there was no error.
         error_code: ErrorCode [0..],
     }
 }
