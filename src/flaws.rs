@@ -1,6 +1,6 @@
 //! Bugs that the simulation plants in the production code, one at a time, to verify that its checks catch them.
 //!
-//! Each bug violates one rule, in the code that enforces that rule. In production the code sees [`Flaws::NONE`], which costs one byte comparison. A check that misses its planted bug proves nothing. `docs/invariants.md` lists which check catches which bug, and `tests/tidy.rs` verifies that no code in `src/` plants one.
+//! Each bug violates one rule, in the code that enforces that rule. In production the code sees [`Flaws::NONE`], which costs one byte comparison. A check that misses its planted bug proves nothing. `docs/internals/invariants.md` lists which check catches which bug, and `tests/tidy.rs` verifies that no code in `src/` plants one.
 
 /// A bug to plant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -572,7 +572,7 @@ mod tests {
 
     #[test]
     fn each_metric_is_in_the_document() {
-        let document = include_str!("../docs/metrics.md");
+        let document = include_str!("../docs/reference/metrics.md");
         let text = metrics().encode();
         let of_type = |line: &str| line.strip_prefix("# TYPE ").map(|rest| rest.replace(" counter", "_total "));
         let names: Vec<String> = text.lines().filter_map(of_type).collect();

@@ -541,7 +541,7 @@ fn a_file_outside_the_module_tree_is_found() {
     assert_eq!(dead_files(&tree("")), ["src/log/entry.rs: no `mod entry;` names this file"]);
 }
 
-/// The top level is as `docs/architecture.md` says.
+/// The top level is as `docs/internals/architecture.md` says.
 fn top_level(names: &[String], gitignore: &str) -> Vec<String> {
     let ignored = |name: &str| gitignore.lines().any(|line| line.trim_matches('/') == name);
     let known = |name: &str| TOP_LEVEL_ALWAYS.contains(&name) || TOP_LEVEL_MAYBE.contains(&name);

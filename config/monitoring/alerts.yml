@@ -1,4 +1,4 @@
-# Alerts for Ottla. Each cluster is one job, with "ottla" in its name: see docs/monitoring.md.
+# Alerts for Ottla. Each cluster is one job, with "ottla" in its name: see docs/guides/monitoring.md.
 #
 # critical: clients fail now, or records are at stake. warning: clients are served, and something needs a hand.
 # Where a rule has a range and a `for`, the `for` is the longer one, so that a single event raises no alarm.

@@ -1,4 +1,4 @@
-# A Prometheus that watches one cluster of Ottla. docs/monitoring.md tells how to set it up.
+# A Prometheus that watches one cluster of Ottla. docs/guides/monitoring.md tells how to set it up.
 global:
   # The alerts need 30s or less.
   scrape_interval: 15s

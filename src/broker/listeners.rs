@@ -103,7 +103,7 @@ impl Listeners {
         if let Some(open) = self.open_ports(config, is_cluster_public, is_enforced) {
             tracing::warn!(
                 "UNAUTHENTICATED ACCESS: any client that can reach {open} can read, change and delete all data. \
-                 See docs/security.md to secure a running cluster, or set security.open = true if this is intended"
+                 See docs/guides/security.md to secure a running cluster, or set security.open = true if this is intended"
             );
         }
         if !is_enforced && config.security.has_super_user() {

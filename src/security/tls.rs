@@ -33,7 +33,7 @@ pub(crate) fn expiries(path: &Path) -> Result<Vec<i64>, String> {
 }
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange, as documented in `docs/security.md`")]
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, as documented in `docs/guides/security.md`")]
     let mut provider = rustls::crypto::ring::default_provider();
     // Prefer the fastest cipher suite that all clients support.
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);

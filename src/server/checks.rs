@@ -1,4 +1,4 @@
-//! The permissions that each API checks. `docs/security.md` contains a copy of this table, and a test keeps the copy up to date.
+//! The permissions that each API checks. `docs/guides/security.md` contains a copy of this table, and a test keeps the copy up to date.
 
 use crate::machine::access::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
@@ -91,6 +91,6 @@ mod tests {
         }
         let table: String =
             rows.iter().map(|(apis, checked)| format!("| {} | {checked} |\n", apis.join(", "))).collect();
-        assert!(include_str!("../../docs/security.md").contains(&table), "docs/security.md must contain:\n{table}");
+        assert!(include_str!("../../docs/guides/security.md").contains(&table), "docs/guides/security.md must contain:\n{table}");
     }
 }

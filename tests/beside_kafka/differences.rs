@@ -1,6 +1,6 @@
 //! The intended differences between Ottla's answers and Kafka's.
 //!
-//! Each entry has a reason, which is a row of `docs/compatibility.md`. An entry that explains no difference fails the
+//! Each entry has a reason, which is a row of `docs/reference/compatibility.md`. An entry that explains no difference fails the
 //! test.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ const ABSENT: &str = "absent";
 /// An intended difference. In its patterns `*` is any text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
-    /// The row of `docs/compatibility.md`.
+    /// The row of `docs/reference/compatibility.md`.
     pub reason: &'static str,
     /// Where: `group/case: step | path`.
     pub place: &'static str,

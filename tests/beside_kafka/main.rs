@@ -4,7 +4,7 @@
 //! are recorded in `recorded/`, one file for each group of cases, so that a run needs no JVM. It starts an Ottla in
 //! this process, sends it the same requests, and compares the answers. Before that, ids, times, addresses and leader
 //! epochs are replaced by what they stand for ([`answer`]). A difference fails the test unless [`differences`] lists it
-//! with a reason, and `docs/compatibility.md` has a row for every reason.
+//! with a reason, and `docs/reference/compatibility.md` has a row for every reason.
 //!
 //! To record Kafka's answers again (Java 17 and Maven are needed), from a Kafka that has no topics yet:
 //!
@@ -138,7 +138,7 @@ fn every_advertised_version_of_every_api_has_a_case() {
 
 #[test]
 fn every_reason_stands_in_the_documentation_and_is_needed() {
-    let documented: BTreeSet<&str> = differences::documented(include_str!("../../docs/compatibility.md"));
+    let documented: BTreeSet<&str> = differences::documented(include_str!("../../docs/reference/compatibility.md"));
     let listed: BTreeSet<&str> = DIFFERENCES.iter().chain(WHEN_SECURED).map(|difference| difference.reason).collect();
-    assert_eq!(documented, listed, "left: rows of docs/compatibility.md, right: reasons in differences.rs");
+    assert_eq!(documented, listed, "left: rows of docs/reference/compatibility.md, right: reasons in differences.rs");
 }

@@ -1,4 +1,4 @@
-"""The shipped alert rules in a real Prometheus: each fault fires the alerts that docs/monitoring.md names, and no other.
+"""The shipped alert rules in a real Prometheus: each fault fires the alerts that docs/guides/monitoring.md names, and no other.
 
 Several clusters suffer their faults at the same time, each as a job of the one Prometheus. So a rule that mixed
 clusters would fail, too. Every moment from the first scrape on counts towards one fault or towards the quiet end.

@@ -1,4 +1,4 @@
-"""An open cluster is closed under load, as docs/security.md tells it. Then certificates and passwords are replaced."""
+"""An open cluster is closed under load, as docs/guides/security.md tells it. Then certificates and passwords are replaced."""
 
 from __future__ import annotations
 

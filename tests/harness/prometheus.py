@@ -107,7 +107,7 @@ class Prometheus:
 
 
 def documented(heading: str) -> list[list[str]]:
-    """The rows of the first table under a heading of docs/monitoring.md."""
-    text = (programs.TESTS.parent / "docs" / "monitoring.md").read_text().partition(f"# {heading}\n")[2]
+    """The rows of the first table under a heading of docs/guides/monitoring.md."""
+    text = (programs.TESTS.parent / "docs/guides/monitoring.md").read_text().partition(f"# {heading}\n")[2]
     table = text[text.index("\n|") + 1 :].partition("\n\n")[0]
     return [[cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines()[2:]]

@@ -55,11 +55,11 @@ def each_metric_that_is_named_exists_and_each_is_documented(home: Path) -> None:
     finally:
         broker.remove()
     there = {name + part for name, kind in families for part in PARTS[kind]}
-    reference = ROOT / "docs" / "metrics.md"
-    for file in (*MONITORING.iterdir(), ROOT / "docs" / "monitoring.md", reference):
+    reference = ROOT / "docs/reference/metrics.md"
+    for file in (*MONITORING.iterdir(), ROOT / "docs/guides/monitoring.md", reference):
         expect(f"metrics in {file.name} that do not exist", set(NAME.findall(file.read_text())) - there, set())
     missing = {name + PARTS[kind][0] for name, kind in families} - set(NAME.findall(reference.read_text()))
-    expect("metrics that docs/metrics.md lacks", missing, set())
+    expect("metrics that docs/reference/metrics.md lacks", missing, set())
 
 
 def figures_of_disk_and_process_are_the_systems(home: Path) -> None:

@@ -245,7 +245,7 @@ def a_masked_service_founds_no_cluster(made: Made, home: Path, after: ExitStack)
 
 
 def from_the_manual(language: str, beginning: str) -> str:
-    blocks = (ROOT / "docs/install.md").read_text().split(f"```{language}\n")
+    blocks = (ROOT / "docs/get-started/install.md").read_text().split(f"```{language}\n")
     (found,) = (block.partition("```")[0] for block in blocks if block.startswith(beginning))
     return found
 

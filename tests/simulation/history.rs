@@ -1,4 +1,4 @@
-//! What clients saw of records and offsets, and the checks of it. Violations carry the ids of `docs/invariants.md`.
+//! What clients saw of records and offsets, and the checks of it. Violations carry the ids of `docs/internals/invariants.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::code::{Source, words};
 
-pub const PAGE: &str = "docs/troubleshooting.md";
+pub const PAGE: &str = "docs/guides/troubleshooting.md";
 
 /// One place that logs.
 struct Logged {

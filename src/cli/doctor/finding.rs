@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-/// The checks, in the order in which they are printed. Scripts rely on their names; `docs/first-aid.md` explains each.
+/// The checks, in the order in which they are printed. Scripts rely on their names; `docs/guides/diagnostics.md` explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(in crate::cli) enum Check {
     Config,

@@ -11,13 +11,13 @@ use crate::cli::host::{LocalBroker, Process, in_units};
 use crate::cli::serve::connections_with;
 use crate::config::Config;
 
-/// The open file limit that `docs/operations.md` recommends.
+/// The open file limit that `docs/guides/operations.md` recommends.
 const OPEN_FILES_ADVISED: u64 = 65_536;
 /// The kernel's default of `vm.max_map_count`.
 const MAPS_ADVISED: u64 = 65_530;
 /// Enough memory mappings for the log files that a broker keeps mapped, plus some for its own memory.
 const MAPS_NEEDED: u64 = 20_000;
-/// The memory use of an empty broker. See `docs/performance.md`.
+/// The memory use of an empty broker. See `docs/reference/performance.md`.
 const BROKER_BYTES: u64 = 32 << 20;
 /// The memory use of each replica that is not hibernating.
 const REPLICA_BYTES: u64 = 100 << 10;

@@ -17,7 +17,7 @@ const WARN_WITHIN_DAYS: i64 = 30;
 const RENEW: &str =
     "run `ottla cluster certs --dir DIR` on the host that has the CA, and copy the files; no restart is needed";
 const NEW_AUTHORITY: &str =
-    "create a new CA with `ottla cluster certs --dir NEW`, and roll it out as described in docs/security.md";
+    "create a new CA with `ottla cluster certs --dir NEW`, and roll it out as described in docs/guides/security.md";
 
 pub(super) struct Secrets {
     /// The name of the broker's user.

@@ -41,7 +41,7 @@ fn open_ports(config: &Config, network: &Network, public: &[Listener], enforces:
         unless_meant(config, Severity::Problem),
         format!("any client that can reach {} can read, change and delete everything", open.join(" or ")),
         "`ottla cluster certs --dir certs` prints the settings that secure a new cluster; \
-         docs/security.md explains how to secure a running one",
+         docs/guides/security.md explains how to secure a running one",
     )
 }
 

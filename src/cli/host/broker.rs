@@ -11,7 +11,7 @@ use crate::cli::config::{LoadError, environment, load, paths};
 use crate::cli::connect::Failure;
 use crate::config::{Config, Flag, Problems, Secret};
 
-/// The default configuration paths: the one that the package installs, and the one that `docs/operations.md` uses.
+/// The default configuration paths: the one that the package installs, and the one that `docs/guides/operations.md` uses.
 const USUAL_FILES: [&str; 2] = ["/etc/ottla/ottla.toml", "/etc/ottla.toml"];
 
 /// The arguments that select the local broker.

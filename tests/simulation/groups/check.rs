@@ -1,4 +1,4 @@
-//! Finds violations in what clients of groups saw. They carry the ids of `docs/invariants.md`.
+//! Finds violations in what clients of groups saw. They carry the ids of `docs/internals/invariants.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -41,7 +41,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   {{- if and .open (or .tlsSecret .passwordSecret) -}}
     {{- fail "security.open is set beside a Secret: a cluster is either open or closed" -}}
   {{- else if not (or .open (and .tlsSecret .passwordSecret)) -}}
-    {{- fail "name security.tlsSecret and security.passwordSecret (docs/install.md tells how to make them), or let every pod in with --set security.open=true" -}}
+    {{- fail "name security.tlsSecret and security.passwordSecret (docs/get-started/install.md tells how to make them), or let every pod in with --set security.open=true" -}}
   {{- else if and $.Values.admin.tls .open -}}
     {{- fail "admin.tls needs the certificate of security.tlsSecret" -}}
   {{- end -}}

@@ -1,4 +1,4 @@
-//! The file format that `ottla topic export` writes and `ottla topic import` reads. See `docs/data.md`.
+//! The file format that `ottla topic export` writes and `ottla topic import` reads. See `docs/guides/data.md`.
 
 mod lines;
 mod output;

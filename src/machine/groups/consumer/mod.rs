@@ -1,6 +1,6 @@
 //! A group that uses the consumer protocol (KIP-848), in which the coordinator assigns partitions to the members.
 //!
-//! The *group epoch* increases whenever the members, their subscriptions or the subscribed topics change. The coordinator computes a *target assignment* for each epoch ([`assignor`]), and each member converges on it independently (`member`). During a migration, the group may also contain classic protocol members (`classic`, `migrate`). `docs/compatibility.md` lists the differences from Kafka.
+//! The *group epoch* increases whenever the members, their subscriptions or the subscribed topics change. The coordinator computes a *target assignment* for each epoch ([`assignor`]), and each member converges on it independently (`member`). During a migration, the group may also contain classic protocol members (`classic`, `migrate`). `docs/reference/compatibility.md` lists the differences from Kafka.
 
 pub mod assignor;
 mod group;
