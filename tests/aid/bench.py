@@ -49,7 +49,7 @@ def bench_reaches_the_device(machine: Machine) -> None:
 
 
 def bench_refuses(machine: Machine) -> None:
-    for directory, code, told in ((machine.ext4(64), 1, "not to fill the disk"), ("gone", 2, "gone is no directory")):
+    for directory, code, told in ((machine.ext4(64), 1, "to avoid filling the disk"), ("gone", 2, "gone is not a directory")):
         done = machine.ottla("bench", "disk", directory)
         assert done.returncode == code and told in done.stderr, done
 

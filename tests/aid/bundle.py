@@ -70,8 +70,8 @@ def bundle_of_a_closed_broker(machine: Machine) -> None:
     files = packed(machine, node, *logs, prefix=(*journal, f"OTTLA_PASSWORD={HIDDEN}-own"))
     expect("the files", set(files), ALWAYS | OF_A_RUNNING_BROKER | {"journal.log", "file-1.log"})
     lacks(files, password, shop, *key_lines[1:-1])
-    missing = files["contents.txt"].split("Could not be got:\n")[1].splitlines()
-    assert len(missing) == 1 and "file-2.log" in missing[0] and "no text" in missing[0], missing
+    missing = files["contents.txt"].split("Could not be collected:\n")[1].splitlines()
+    assert len(missing) == 1 and "file-2.log" in missing[0] and "not a text file" in missing[0], missing
     for name, text in (
         ("metrics.txt", "\nottla_"),
         ("journal.log", "--unit=ottla"),
@@ -94,7 +94,7 @@ def bundle_of_a_closed_broker(machine: Machine) -> None:
     files = packed(machine, node, "--log", broker.log_file)
     expect("the files of a broker that is down", set(files), ALWAYS | {"file-1.log"})
     lacks(files, password)
-    for part in ("metrics.txt: no broker", "the cluster's states: no broker", "journal.log: journalctl"):
+    for part in ("metrics.txt: no running broker", "the cluster state: no running broker", "journal.log: journalctl"):
         assert part in files["contents.txt"], files["contents.txt"]
 
 
@@ -136,7 +136,7 @@ def bundle_is_bounded_and_replaces_nothing(machine: Machine) -> None:
     files = packed(machine, node, "--log", log, "--log-mebibytes", 1, "--timeout", 0.3, prefix=endless)
     lines = files["file-1.log"].splitlines()
     assert 9_000 < len(lines) < 10_000 and lines[1].startswith("line ") and lines[-1].endswith("19999"), lines[:2]
-    assert "journalctl did not end" in files["contents.txt"], files["contents.txt"]
+    assert "journalctl did not exit" in files["contents.txt"], files["contents.txt"]
     for words in (("--output", log), ("--output", "gone/b.tar.gz"), ("--log", "gone.log")):
         done = machine.ottla("support", "bundle", "--config", node.file, *words)
         assert done.returncode == 2 and str(words[1]).split("/")[0] in done.stderr, done

@@ -52,12 +52,12 @@ def three_brokers(machine: Machine) -> None:
     for name, replicas in (("pair", 2), ("single", 1)):
         machine.must("topic", "create", name, "--replication-factor", replicas, *ask)
     found = machine.doctor(first)
-    found.names("a topic with two", "replicas", "warning", "away: pair", "three replicas")
-    found.names("a topic with one among three brokers", "replicas", "warning", "disk: single", "three replicas")
+    found.names("a topic with two", "replicas", "warning", "offline: pair", "replication factor to three")
+    found.names("a topic with one among three brokers", "replicas", "warning", "disk fails: single", "replication factor to three")
 
     brokers[2].kill()
     # The partition with one replica may lack its leader before the broker counts as away.
-    away = "1 broker is not there"
+    away = "1 broker is offline"
     eventually(away, lambda: any(away in it["seen"] for it in machine.doctor(first).findings), True, 60)
     found = machine.doctor(first).names("a broker is killed", "health", "problem", away, "cluster status")
     expect("problems", found.checks("problem"), ["health"])
@@ -70,10 +70,10 @@ def three_brokers(machine: Machine) -> None:
     brokers[2].start()
     eventually("warnings", lambda: machine.doctor(first).checks("warning"), ["clock-skew", "replicas", "versions"], 60)
     found = machine.doctor(first)
-    found.names("a relay that tells another one", "versions", "warning", f"{older} on broker 3", "restart the older")
-    found.names("a broker is 10 s ahead", "clock-skew", "warning", "s ahead of this machine's", "set-ntp")
+    found.names("a relay that tells another one", "versions", "warning", f"{older} on broker 3", "upgrade the older")
+    found.names("a broker is 10 s ahead", "clock-skew", "warning", "s ahead of the local clock", "set-ntp")
     found = machine.doctor(first, prefix=machine.shim(ahead_seconds=600))
-    found.names("this machine is 10 min ahead", "clock-skew", "problem", "s behind this machine's", "set-ntp")
+    found.names("this machine is 10 min ahead", "clock-skew", "problem", "s behind the local clock", "set-ntp")
 
 
 def two_brokers(machine: Machine) -> None:
@@ -86,12 +86,12 @@ def released_directory(machine: Machine) -> None:
     node, other = machine.node(), machine.node()
     shutil.copytree(ALL_TESTS / "golden" / "data-5cbd310", node.data)
     machine.started(node)
-    machine.doctor(node).names("the data of the first release", "level", "note", "has level 1", "upgrade --apply")
+    machine.doctor(node).names("the data of the first release", "level", "note", "version is 1", "upgrade --apply")
     machine.must("cluster", "upgrade", "--apply", "--brokers", node.address)
     machine.doctor(node).has("level", "ok")
     machine.started(other)
     found = machine.doctor(node, "--brokers", other.address)
-    found.names("a broker of another cluster", "broker-answers", "problem", "and the data directory of", "--brokers")
+    found.names("a broker of another cluster", "broker-answers", "problem", "but the data directory belongs to", "--brokers")
 
 
 TESTS = (three_brokers, two_brokers, released_directory)

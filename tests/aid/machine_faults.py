@@ -52,7 +52,7 @@ def limits(machine: Machine) -> None:
         (groups / file).write_text(f"{600 * MIB}\n")
     machine.mount(Path("/proc/sys/vm/max_map_count"), "--bind", str(machine.file("1000\n")))
     found = machine.doctor(machine.node())
-    found.names("files that show a control group of 600 MiB", "memory", "warning", "group has 600.0 MiB", "give it")
+    found.names("files that show a control group of 600 MiB", "memory", "warning", "group has 600.0 MiB", "provide")
     found.names("a file that shows 1000", "map-count", "problem", "is 1000", "sysctl -w vm.max_map_count=65530")
 
 
@@ -60,7 +60,7 @@ def rights(machine: Machine) -> None:
     node = machine.node()
     found = machine.doctor(node, prefix=UNPRIVILEGED, measures=True)
     found.names("its parent is root's", "data-writable", "problem", "Permission denied", "install -d -o nobody")
-    found.has("sync-latency", "skipped", "no file can be written")
+    found.has("sync-latency", "skipped", "cannot write a file")
     node.data.mkdir()
     os.chown(node.data, 65534, 65534)
     machine.started(node, UNPRIVILEGED).stop()
@@ -108,12 +108,12 @@ def identity(machine: Machine) -> None:
     found.names("a sync has failed", "last-run", "problem", "failed a write or a sync", "dmesg")
     found.names("the directory of another broker", "data-identity", "problem", "belongs to broker 1", "id = 1")
     (node.data / "identity.toml").unlink()
-    machine.doctor(node).names("identity.toml is gone", "data-identity", "problem", "no identity.toml", "put back a copy")
+    machine.doctor(node).names("identity.toml is gone", "data-identity", "problem", "no identity.toml", "from a backup")
 
 
 def file_systems(machine: Machine) -> None:
     found = machine.doctor(machine.node(on=machine.home), measures=True)
-    found.names("tmpfs", "file-system", "problem", "is tmpfs", "data_dir").has("disk-speed", "skipped", "in memory")
+    found.names("tmpfs", "file-system", "problem", "is tmpfs", "data_dir").has("disk-speed", "skipped", "in-memory")
     lower, upper, work, merged = (machine.path("layer") for _ in range(4))
     for directory in (lower, upper, work, merged):
         directory.mkdir()
@@ -123,13 +123,13 @@ def file_systems(machine: Machine) -> None:
     disk = machine.ext4(64)
     node = machine.node({"topics.segment_bytes": 1 << 30}, on=disk)
     machine.doctor(node).names("64 MiB for segments of 1 GiB", "free-room", "warning", "a segment", "segment_bytes")
-    for left, severity, seen in ((4 * MIB, "warning", "a tenth"), (MIB // 2, "problem", "producers are refused")):
+    for left, severity, seen in ((4 * MIB, "warning", "a tenth"), (MIB // 2, "problem", "produce requests are rejected")):
         room = os.statvfs(disk)
         system("fallocate", "--length", str(room.f_bavail * room.f_frsize - left), str(disk / str(left)))
         found = machine.doctor(node, measures=True)
         found.names(f"{left >> 10} KiB are free", "free-room", severity, seen, "--set retention.bytes")
         for check in DISK_CHECKS:
-            found.has(check, "skipped", "so as not to fill the disk")
+            found.has(check, "skipped", "to avoid filling the disk")
     system("mount", "-o", "remount,nobarrier", str(disk))
     machine.doctor(node).names("ext4 without barriers", "file-system", "problem", "nobarrier", "/etc/fstab")
     system("mount", "-o", "remount,ro", str(disk))
@@ -151,7 +151,7 @@ def disk_speed(machine: Machine) -> None:
 def clock(machine: Machine) -> None:
     node = machine.node()
     found = machine.doctor(node, prefix=machine.programs(timedatectl="echo no"))
-    found.names("a timedatectl that says no", "clock-sync", "warning", "not synchronised", "set-ntp true")
+    found.names("a timedatectl that says no", "clock-sync", "warning", "not synchronized", "set-ntp true")
     chrony = machine.programs(timedatectl="exit 1", chronyc="echo 00000000,,0,0.0,Not synchronised")
     machine.doctor(node, prefix=chrony).names("a chronyc that says no", "clock-sync", "warning", "chronyc", "sources")
     no_bus = machine.programs(timedatectl="echo no bus >&2; exit 1")
@@ -164,27 +164,27 @@ def addresses(machine: Machine) -> None:
         found = machine.doctor(node)
     found.names("another program listens", "ports", "problem", f"process {os.getpid()}", "kafka.listen")
     found = machine.doctor(node.write({"kafka.listen": f"192.0.2.9:{node.port}", "security.open": True}))
-    found.names("an address of no interface", "ports", "problem", "nothing can listen", "ip address")
+    found.names("an address of no interface", "ports", "problem", "cannot listen", "ip address")
 
     seeds = [node.seed, f"nowhere.invalid:{node.port}", f"{PUBLIC}:{node.port + 3}"]
     found = machine.doctor(node.write({"kafka.advertise": f"typo.invalid:{node.port}", "cluster.seeds": seeds}))
     found.names("a name that does not resolve", "advertised", "problem", "typo.invalid", "/etc/hosts")
     found.names("a name that does not resolve", "seeds", "problem", "nowhere.invalid", "cluster.seeds")
-    found.names("a closed port", "seeds", "warning", f"{seeds[2]} does not answer", "start that broker")
+    found.names("a closed port", "seeds", "warning", f"{seeds[2]} is unreachable", "start that broker")
     found.names("127.0.0.1 beside a seed elsewhere", "loopback", "problem", node.seed, "cluster.advertise")
 
     broker = machine.started(node.write({"kafka.advertise": f"127.0.0.1:{node.port + 3}"}))
     found = machine.doctor(node)
-    found.names("the wrong port", "advertised", "warning", "does not answer", "kafka.advertise")
+    found.names("the wrong port", "advertised", "warning", "is unreachable", "kafka.advertise")
     expect("the exit code without an answer", found.code, 3)
     machine.doctor(node, "--brokers", node.address).has("clock-skew", "skipped", "cannot connect")
     found = machine.doctor(node.write({"kafka.listen": f"127.0.0.1:{node.port + 3}"}))
-    found.names("the file was changed after the start", "ports", "warning", "does not listen", "restart")
+    found.names("the file was changed after the start", "ports", "warning", "not listening", "restart")
     with contextlib.ExitStack() as after:
         broker.pause()
         after.callback(broker.resume)
         found = machine.doctor(node.write({}), "--timeout", 0.3)
-    found.names("the broker stands still", "broker-answers", "problem", "did not answer", "journalctl")
+    found.names("the broker stands still", "broker-answers", "problem", "did not respond", "journalctl")
 
 
 TESTS = (

@@ -9,9 +9,9 @@ from machine import DISK_CHECKS, PUBLIC, UNPRIVILEGED, Machine
 from harness.table import expect
 
 HURTING = (
-    ("broker.durability", "page-cache", "durability", "power cut", 'durability = "fsync"'),
+    ("broker.durability", "page-cache", "durability", "power failure", 'durability = "fsync"'),
     ("topics.retention_ms", 604_800, "retention", "after 604 s", "retention_ms = 604800000"),
-    ("limits.scrub_bytes_per_second", 0, "scrub", "damage stays unseen", "scrub_bytes_per_second = 1048576"),
+    ("limits.scrub_bytes_per_second", 0, "scrub", "go undetected", "scrub_bytes_per_second = 1048576"),
     ("transactions.verify_partitions", False, "verify-partitions", "hanging", "verify_partitions = true"),
     ("log.level", "info,ottla::raft=debug", "log-level", "slows the broker", 'level = "info"'),
     ("log.level", "error", "log-level", "warnings are not logged", 'level = "info"'),
@@ -33,7 +33,7 @@ def mistakes(machine: Machine) -> None:
     found = machine.doctor(node).names("a misspelt key", "config", "problem", "did you mean `listen`", f"{node.file}:8")
     expect("the exit code", found.code, 2)
     expect("checks that pass without a configuration", found.checks("ok"), ["clock-sync", "map-count"])
-    for words, told in ((["gone.toml"], "gone.toml"), (["/dev/stdin"], "no plain"), ([node.file, "--skip=x"], "seeds")):
+    for words, told in ((["gone.toml"], "gone.toml"), (["/dev/stdin"], "not a regular file"), ([node.file, "--skip=x"], "seeds")):
         done = machine.ottla("doctor", "--config", *words)
         assert (done.returncode, done.stdout) == (2, "") and told in done.stderr, done
 
@@ -64,9 +64,9 @@ def closed_broker(machine: Machine) -> None:
     for check in ("health", "versions", "clock-skew", "acls", "replicas"):
         without_rights.has(check, "skipped")
     wrong = machine.doctor(node, "--user", "shop", "--password-file", machine.file("not this one"))
-    expect("the exit code", wrong.names("a wrong password", "broker-answers", "problem", "shop", "login").code, 1)
+    expect("the exit code", wrong.names("a wrong password", "broker-answers", "problem", "shop", "credentials").code, 1)
     machine.must("acl", "enforce", "--off", *admin)
-    machine.doctor(node).names("ACLs are turned off", "acls", "warning", "do not count", "ottla acl enforce")
+    machine.doctor(node).names("ACLs are turned off", "acls", "warning", "not enforced", "ottla acl enforce")
 
 
 def certificates_and_secrets(machine: Machine) -> None:
@@ -87,7 +87,7 @@ def certificates_and_secrets(machine: Machine) -> None:
     key.chmod(0o640)
     machine.doctor(node).names("only root's group can read a key", "security-files", "problem", str(key), "chown nobody")
     key.write_text((certs / "ca.key").read_text())
-    machine.doctor(node).names("the key of another certificate", "security-files", "problem", "no usable key", "file")
+    machine.doctor(node).names("the key of another certificate", "security-files", "problem", "does not match any certificate", "file")
     machine.doctor(machine.node({"admin.token": "env:NOT_SET"})).has("security-files", "skipped", "admin.token")
 
 

@@ -26,7 +26,7 @@ def nothing_is_shown_before_signing_in(visitor: Visitor, dev: Dev) -> None:
     for path in ("/", "/topics", "/messages"):
         expect(f"the status of {path}", visitor.open(path, topic="salaries"), 403)
         see(visitor.page.get_by_role("heading", level=1)).to_have_text("Sign in")
-    visitor.refused("Sign in", "refused this login", {"User": "admin", "Password": "wrong"})
+    visitor.refused("Sign in", "rejected these credentials", {"User": "admin", "Password": "wrong"})
     visitor.inspect("sign-in")
     sign_in(visitor, "admin", dev.login.password)
     visitor.sees(SECRET)
@@ -42,9 +42,9 @@ def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
         visitor.press("Set the password", {"User": user, "Password": PASSWORD}, form)
     expect("the users", [row[0] for row in visitor.rows("Users")], [MARKUP, "ann"])
     visitor.inspect("users")
-    visitor.follow("Rights")
+    visitor.follow("ACLs")
     for user, name in (("ann", "news"), (MARKUP, MARKUP)):
-        fields = {"User": user, "Operation": "Read", "On": "Topic" if user == "ann" else "Group", "Its name": name}
+        fields = {"User": user, "Operation": "Read", "Resource type": "Topic" if user == "ann" else "Group", "Resource name": name}
         visitor.press("Add", fields, visitor.unfold("Add an ACL"))
     shown = sorted(row[:5] for row in visitor.rows("ACLs"))
     expect(
@@ -56,7 +56,7 @@ def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
     visitor.press("Delete", within=visitor.row("ACLs", "planted"))
     expect("the ACLs left", [row[0] for row in visitor.rows("ACLs")], ["User:ann"])
     visitor.follow("Quotas")
-    fields = {"User": "ann", "Client id": MARKUP, "Quota": "consumer_byte_rate", "Each second": "5000000"}
+    fields = {"User": "ann", "Client id": MARKUP, "Quota": "consumer_byte_rate", "Rate per second": "5000000"}
     visitor.press("Set", fields, visitor.unfold("Set a quota"))
     expect("the quotas", [row[:4] for row in visitor.rows("Quotas")], [["ann", MARKUP, "", "consumer_byte_rate"]])
     visitor.inspect("quotas")
@@ -64,7 +64,7 @@ def the_admin_makes_users_rights_and_quotas(visitor: Visitor, dev: Dev) -> None:
         "the command has the quota", lambda: "5000000" in dev.ottla("quota", "list", "--format", "json"), True, PATIENCE
     )
     visitor.press("Delete")
-    visitor.sees("No quota is there")
+    visitor.sees("No quotas found")
     eventually(
         "the command's quotas",
         lambda: json.loads(dev.ottla("quota", "list", "--format", "json"))["quotas"],
@@ -80,7 +80,7 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         sign_in(ann, "ann", PASSWORD)
         ann.sees("ottla acl why")
         ann.follow("Slow requests")
-        ann.sees("need the right DescribeConfigs on the cluster")
+        ann.sees("require the DescribeConfigs permission on the cluster")
         for section in ("Overview", "Groups", "Partitions", "Transactions", "Topics"):
             ann.follow(section)
             ann.draw(f"ann-{section.lower()}")
@@ -88,7 +88,7 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         expect("her topics", [row[0] for row in ann.rows("Topics")], ["news"])
         ann.refused("Create", "acl why", {"Name": "hers"}, ann.unfold("Create a topic"))
         ann.follow("news")
-        ann.refused("Delete", "acl why", {"Type its name": "news"}, ann.unfold("Delete this topic"))
+        ann.refused("Delete", "acl why", {"Type the topic name": "news"}, ann.unfold("Delete this topic"))
         ann.follow("Messages")
         expect("the values", [row[4] for row in ann.rows("Messages")], ["for all"])
         for path in ("/messages", "/topic", "/topic/configs", "/users", "/acls", "/quotas"):
@@ -97,8 +97,8 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         ann.draw("ann-refused")
         ann.follow("Topics", "news", "Produce")
         ann.refused("Produce", "acl why", {"Value": "from ann", "Partition": "0"})
-        visitor.follow("Rights")
-        visitor.press("Add", {"User": "ann", "Operation": "Write", "Its name": "news"}, visitor.unfold("Add an ACL"))
+        visitor.follow("ACLs")
+        visitor.press("Add", {"User": "ann", "Operation": "Write", "Resource name": "news"}, visitor.unfold("Add an ACL"))
         for address in dev.addresses.values():
             eventually(
                 "a broker has the right",
@@ -112,7 +112,7 @@ def a_user_sees_and_does_only_what_she_may(visitor: Visitor, dev: Dev) -> None:
         expect("the status after signing out", ann.open("/messages", topic="news"), 403)
         visitor.follow("Users")
         visitor.press("Delete", {"User": "ann"}, visitor.unfold("Delete a user"))
-        ann.refused("Sign in", "refused this login", {"User": "ann", "Password": PASSWORD})
+        ann.refused("Sign in", "rejected these credentials", {"User": "ann", "Password": PASSWORD})
 
 
 STEPS = [

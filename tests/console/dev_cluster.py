@@ -50,7 +50,7 @@ class Dev:
         self.bootstrap = ",".join(self.addresses.values())
         self.console = re.findall(r"console: (http://\S+)/", text)[0]
         self.environment |= dict(re.findall(r"export (\w+)=(\S+)", text))
-        closed = re.search(r"(?s)password in (\S+)\).*authority in (\S+)\.\n", text)
+        closed = re.search(r"(?s)password in (\S+)\).*CA certificate in (\S+)\.\n", text)
         self.login = Login(Path(closed[2]), "admin", Path(closed[1])) if closed else None
 
     def spawn(self, command: list[str]) -> subprocess.Popen[bytes]:
@@ -77,7 +77,7 @@ class Dev:
 
     def start_again(self, broker: int) -> None:
         """Run the command that `ottla dev` prints when a broker has ended."""
-        command = self.wait_said(rf"this starts broker-{broker} again:\n  (.*)\n")[1]
+        command = self.wait_said(rf"to restart broker-{broker}, run:\n  (.*)\n")[1]
         self.pids[broker] = self.spawn(["sh", "-c", f"exec env {command}"]).pid
 
     def ottla(self, *arguments: str, typed: str = "") -> str:

@@ -35,21 +35,21 @@ def a_topic_is_made_by_keyboard_alone(visitor: Visitor, dev: Dev) -> None:
     page, keyboard = visitor.page, visitor.page.keyboard
     visitor.open("/topics")
     keyboard.press("Tab")
-    see(page.get_by_role("link", name="Skip to the content")).to_be_focused()
+    see(page.get_by_role("link", name="Skip to content")).to_be_focused()
     keyboard.press("/")
     see(page.get_by_role("searchbox")).to_be_focused()
     for key in ("Tab", "Tab", "Tab", "Enter", "Tab", *"orders", "Tab", str(PARTITIONS)):
         keyboard.press(key)
     with page.expect_navigation():
         keyboard.press("Enter")
-    expect("the notice", visitor.notice(), "Topic orders is created.")
+    expect("the notice", visitor.notice(), "Topic orders was created.")
     expect("its partitions", len(dev.admin().list_topics("orders", PATIENCE).topics["orders"].partitions), PARTITIONS)
     visitor.follow("Topics")
     form = visitor.unfold("Create a topic")
     visitor.refused("Create", "exists", {"Name": "orders"}, form)
     visitor.refused("Create", "partitions: .*many", {"Name": LONG_NAME, "Partitions": "many"}, form)
     visitor.press("Create", {"Partitions": "1"}, form)
-    visitor.press("Add", {"Partitions in all": "2"}, visitor.unfold("Add partitions"))
+    visitor.press("Add", {"Total partitions": "2"}, visitor.unfold("Add partitions"))
     visitor.sees("2 partitions with")
     visitor.inspect("long-name")
 
@@ -93,7 +93,7 @@ def configs_are_explained_set_and_unset(visitor: Visitor, dev: Dev) -> None:
     expect("value and source", [cell.splitlines()[0] for cell in shown()[:2]], ["7200000", "this topic"])
     eventually("what a client is told", told, "7200000", PATIENCE)
     visitor.inspect("configs")
-    visitor.press("Take the topic's value away")
+    visitor.press("Reset to default")
     expect("the config at last", shown(), before)
     eventually("what a client is told", told, default, PATIENCE)
     visitor.follow("Overview", "Broker 2")
@@ -111,17 +111,17 @@ def an_open_transaction_is_listed_and_hidden(visitor: Visitor, dev: Dev) -> None
     visitor.follow("Transactions")
     see(visitor.row("Transactions", "Ongoing")).to_contain_text("payments: 0")
     expect("its id", visitor.rows("Transactions")[0][0], MARKUP)
-    visitor.press("Look for them")
-    visitor.sees("None hangs.")
+    visitor.press("Search")
+    visitor.sees("No hanging transactions.")
     visitor.inspect("transactions")
     visitor.follow("payments", "Messages")
-    visitor.sees("No message is there")
-    visitor.main.get_by_label("Aborted and open transactions too").check()
+    visitor.sees("No messages found")
+    visitor.main.get_by_label("Include aborted and open transactions").check()
     visitor.press("Show")
     expect("the values", [row[4] for row in visitor.rows("Messages")], ["undecided"])
     visitor.follow("Transactions")
     producer.commit_transaction(PATIENCE)
-    visitor.sees("No transaction is there")
+    visitor.sees("No transactions found")
 
 
 def a_replica_moves(visitor: Visitor, dev: Dev) -> None:
@@ -132,11 +132,11 @@ def a_replica_moves(visitor: Visitor, dev: Dev) -> None:
         for target in (2, 1):
             visitor.follow("Topics", "lonely")
             with visitor.page.expect_navigation():
-                visitor.table("Partitions").get_by_title("Move them").click()
-            visitor.refused("Move the replicas", "9", {"Brokers": "9"})
-            visitor.press("Move the replicas", {"Brokers": str(target)})
+                visitor.table("Partitions").get_by_title("Reassign replicas").click()
+            visitor.refused("Reassign", "9", {"Brokers": "9"})
+            visitor.press("Reassign", {"Brokers": str(target)})
             eventually("the replicas", lambda: routes.view("lonely").parts[0].replicas, (target,), PATIENCE)
-    visitor.sees("No replica is on the move.")
+    visitor.sees("No reassignments in progress.")
     expect("the record", dev.record("lonely", 0, 0).value(), b"along")
 
 
@@ -154,12 +154,12 @@ def a_group_is_reset_after_a_preview(visitor: Visitor, dev: Dev) -> None:
         # The line has the present lag, and a sample of a broker before it.
         see(visitor.main.locator("figure path[d*=L]").last).to_be_attached()
         visitor.inspect("group")
-        visitor.follow("Reset its offsets")
+        visitor.follow("Reset offsets")
         visitor.press("Preview", {"To offset": "start"})
         visitor.sees("while a group has members")
         visitor.refused("Set these offsets", "member")
         visitor.inspect("reset-refused")
-    visitor.press("Preview", {"To offset": "", "Or by": "-4"})
+    visitor.press("Preview", {"To offset": "", "Or shift by": "-4"})
     wanted = [["orders", str(it), str(READ), str(READ - 4), "reads 4 again"] for it in range(PARTITIONS)]
     expect("the preview", visitor.rows("Preview"), wanted)
     visitor.screenshot("reset", 490)
@@ -171,7 +171,7 @@ def a_group_is_reset_after_a_preview(visitor: Visitor, dev: Dev) -> None:
 
 def colours_and_focus_stay_and_updates_pause(visitor: Visitor, dev: Dev) -> None:
     visitor.follow("Groups")
-    visitor.page.get_by_role("button", name="Dark or light").click()
+    visitor.page.get_by_role("button", name="Toggle theme").click()
     visitor.follow("Topics")
     expect("the colours on the next page", visitor.scheme(), "dark")
     link = visitor.table("Topics").get_by_role("link", name="payments")
@@ -189,7 +189,7 @@ def colours_and_focus_stay_and_updates_pause(visitor: Visitor, dev: Dev) -> None
         other.page.evaluate("() => { window.asked = 0; window.fetch = () => new Promise(() => asked++); }")
         other.page.clock.run_for(60_000)
         expect("updates while paused", other.page.evaluate("asked"), 0)
-        other.page.get_by_role("button", name="Go on with updates").click()
+        other.page.get_by_role("button", name="Resume updates").click()
         other.page.clock.run_for(60_000)
         eventually("updates afterwards", lambda: other.page.evaluate("asked"), 1, PATIENCE)
 
@@ -200,13 +200,13 @@ def pages_work_without_scripts(visitor: Visitor, dev: Dev) -> None:
         plain.sees("3 brokers")
         see(plain.page.get_by_role("button")).to_have_count(0)
         plain.follow("Topics", "payments", "Produce")
-        plain.press("Produce", {"The value is": "json", "Value": "{"})
-        plain.sees("this is no JSON")
+        plain.press("Produce", {"Value format": "json", "Value": "{"})
+        plain.sees("invalid JSON")
         plain.page.go_back()
-        plain.press("Produce", {"The value is": "text", "Value": "no script"})
+        plain.press("Produce", {"Value format": "text", "Value": "no script"})
         expect("the latest value", plain.rows("Messages")[0][4], "no script")
         expect("the record", dev.record("payments", 0, 2).value(), b"no script")
-        for section in ("Groups", "Partitions", "Transactions", "Users", "Rights", "Quotas", "Slow requests"):
+        for section in ("Groups", "Partitions", "Transactions", "Users", "ACLs", "Quotas", "Slow requests"):
             plain.follow(section)
             see(plain.page.get_by_role("heading", level=1)).to_have_text(section)
 
@@ -215,17 +215,17 @@ def a_group_and_a_topic_are_deleted(visitor: Visitor, dev: Dev) -> None:
     admin = dev.admin()
     visitor.follow("Groups", MARKUP)
     expect("the title", visitor.page.title(), f"Group {MARKUP} · Ottla")
-    visitor.press("Delete", {"Type its name": MARKUP}, visitor.unfold("Delete this group"))
-    expect("the notice", visitor.notice(), f"Group {MARKUP} is deleted.")
+    visitor.press("Delete", {"Type the group name": MARKUP}, visitor.unfold("Delete this group"))
+    expect("the notice", visitor.notice(), f"Group {MARKUP} was deleted.")
     expect("the groups", [it.group_id for it in admin.list_consumer_groups().result(PATIENCE).valid], ["billing"])
     visitor.follow("Topics", "greetings")
     form = visitor.unfold("Delete this topic")
-    visitor.refused("Delete", "Nothing was deleted", {"Type its name": "greeting"}, form)
-    visitor.press("Delete", {"Type its name": "greetings"}, form)
+    visitor.refused("Delete", "Nothing was deleted", {"Type the topic name": "greeting"}, form)
+    visitor.press("Delete", {"Type the topic name": "greetings"}, form)
     see(visitor.row("Topics", "greetings")).to_have_count(0)
     eventually("the topic is there", lambda: "greetings" in admin.list_topics(timeout=PATIENCE).topics, False, PATIENCE)
     expect("the status of its page", visitor.open("/topic", topic="greetings"), 404)
-    visitor.sees("There is no topic greetings.")
+    visitor.sees("Topic greetings does not exist.")
     visitor.inspect("not-found")
 
 

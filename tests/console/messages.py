@@ -47,14 +47,14 @@ def the_form_writes_the_right_bytes(visitor: Visitor, dev: Dev) -> None:
     cases = [
         ({"Key": "clé", "Value": text}, "clé".encode(), text.encode(), None),
         (
-            {"The value is": "json", "Value": exact, "Headers": "trace=a=b\nempty=\ntrace=2"},
+            {"Value format": "json", "Value": exact, "Headers": "trace=a=b\nempty=\ntrace=2"},
             None,
             exact.encode(),
             headers,
         ),
-        ({"Key": "gone", "The value is": "null"}, b"gone", None, None),
+        ({"Key": "gone", "Value format": "null"}, b"gone", None, None),
         ({"Key": "nothing"}, b"nothing", b"", None),
-        ({"The value is": "hex", "Value": "00 ff\n0D0a", "Partition": "3"}, None, b"\0\xff\r\n", None),
+        ({"Value format": "hex", "Value": "00 ff\n0D0a", "Partition": "3"}, None, b"\0\xff\r\n", None),
     ]
     visitor.follow("Topics", "greetings")
     for fields, *wanted in cases:
@@ -71,10 +71,10 @@ def the_form_writes_the_right_bytes(visitor: Visitor, dev: Dev) -> None:
         visitor.main.get_by_role("link", name="Download the value").click()
     expect("the file", Path(download.value.path()).read_bytes(), b"\0\xff\r\n")
     visitor.follow("Produce")
-    visitor.refused("Produce", "no JSON.*line 1", {"The value is": "json", "Value": "{oops"})
+    visitor.refused("Produce", "invalid JSON.*line 1", {"Value format": "json", "Value": "{oops"})
     see(visitor.main.locator("textarea").first).to_have_value("{oops")
-    visitor.refused("Produce", "no digit of hex", {"The value is": "hex"})
-    visitor.refused("Produce", "line 2 is not name=value", {"The value is": "text", "Headers": "a=b\nc"})
+    visitor.refused("Produce", "not a hex digit", {"Value format": "hex"})
+    visitor.refused("Produce", "line 2 is not name=value", {"Value format": "text", "Headers": "a=b\nc"})
     visitor.refused("Produce", "partition", {"Headers": "", "Partition": "4"})
     visitor.inspect("produce")
 
@@ -127,7 +127,7 @@ def records_are_found_and_paged(visitor: Visitor, _: Dev) -> None:
     expect("by text", found({"Contains": "rye b"}), every[2::5])
     expect("by a text that is nowhere", found({"Contains": ".*"}), [])
     visitor.press("Show", {"From": "yesterday"})
-    visitor.sees('"yesterday" is none of')
+    visitor.sees('"yesterday" is not one of')
     visitor.press("Show", {"From": "-1", "Contains": ""})
     expect("the last of each partition", shown(), every[-PARTITIONS:])
 

@@ -49,11 +49,11 @@ def traffic(dev: Dev) -> Iterator[None]:
 
 
 def is_told_away(visitor: Visitor, broker: int) -> None:
-    visitor.sees(re.compile("The cluster is not healthy: .*1 broker is not there"))
-    visitor.sees(f"Start broker {broker} again: it catches up by itself. Meanwhile the others lead its partitions.")
-    see(visitor.row("Brokers", f"Broker {broker}")).to_contain_text("not there")
+    visitor.sees(re.compile("The cluster is not healthy: .*1 broker is offline"))
+    visitor.sees(f"Restart broker {broker}: it catches up automatically. Meanwhile, other brokers lead its partitions.")
+    see(visitor.row("Brokers", f"Broker {broker}")).to_contain_text("offline")
     eventually(
-        "what is missing", lambda: {row[-1] for row in visitor.rows("Lacking a replica")}, {f"{broker} away"}, PATIENCE
+        "what is missing", lambda: {row[-1] for row in visitor.rows("Under-replicated")}, {f"{broker} offline"}, PATIENCE
     )
 
 
@@ -67,10 +67,10 @@ def a_broker_stops_and_comes_back(visitor: Visitor, dev: Dev) -> None:
         with traffic(dev) if visitor.pictures.manual else contextlib.nullcontext():
             dev.signal(3, signal.SIGTERM)
             # The browser's open connections must not keep the broker from stopping in order.
-            expect("how it ended", dev.wait_said(r"broker-3 ended \((.*)\)")[1], "exit status: 0")
+            expect("how it ended", dev.wait_said(r"broker-3 exited \((.*)\)")[1], "exit status: 0")
             is_told_away(visitor, 3)
             visitor.screenshot("overview", 730)
-        own.sees(re.compile("This page is as of .*does not answer"))
+        own.sees(re.compile("Last updated at .*is not responding"))
         own.draw("stale")
         dev.start_again(3)
         visitor.sees(HEALTHY)
@@ -90,15 +90,15 @@ def meanwhile(visitor: Visitor) -> None:
     visitor.open("/")
     visitor.inspect("overview")
     visitor.follow("Topics")
-    see(visitor.row("Topics", "orders")).to_contain_text("3 partitions short of a replica")
+    see(visitor.row("Topics", "orders")).to_contain_text("3 partitions under-replicated")
     visitor.follow("orders", "Messages")
     expect("records on the page", len(visitor.rows("Messages")), 50)
     visitor.follow("Partitions")
-    visitor.press("Move the replicas", {"Topic": "lonely", "Partition": "0", "Brokers": "2"})
-    see(visitor.row("Moves", "lonely")).to_be_visible()
+    visitor.press("Reassign", {"Topic": "lonely", "Partition": "0", "Brokers": "2"})
+    see(visitor.row("Reassignments", "lonely")).to_be_visible()
     visitor.inspect("partitions")
     visitor.press("Cancel")
-    visitor.sees("No replica is on the move.")
+    visitor.sees("No reassignments in progress.")
 
 
 def a_slow_request(visitor: Visitor, dev: Dev) -> None:

@@ -129,9 +129,9 @@ class Visitor:
     def fill(self, fields: dict[str, str], within: Locator | None = None) -> None:
         """Fill fields, each found by how its label begins."""
         for label, value in fields.items():
-            field = (
-                (within or self.main).get_by_label(re.compile("^" + re.escape(label))).and_(self.page.locator("[name]"))
-            )
+            # "Value" must not also match "Value format".
+            start = re.compile("^" + re.escape(label) + "(?! format)")
+            field = (within or self.main).get_by_label(start).and_(self.page.locator("[name]"))
             field.select_option(value) if field.evaluate("it => it.tagName") == "SELECT" else field.fill(value)
 
     def press(self, button: str, fields: dict[str, str] | None = None, within: Locator | None = None) -> None:
