@@ -21,6 +21,8 @@ from peers import TLS_VERSIONS, Browser, exchange, librdkafka
 ROLES = {"broker": "Broker", "client": "Client", "cli": "CLI", "console": "Console", "inter_broker": "Inter-broker"}
 PASSWORD = "the-admin-password"
 FIX = re.compile(r"openssl|keytool|P-256|SHA-256|\b(use|(re)?issue|generate|create|replace)\b", re.IGNORECASE)
+# These hints follow errors of any cause, and must not count as a fix.
+GENERIC_HINT = re.compile(r"use cluster\.cert to set a separate one|if this port does not use TLS")
 WRONG_CAUSE = re.compile(
     r"mismatch|not match|not belong|not the certificate's|no usable key of|clock|expired|not valid yet|not yet valid",
     re.IGNORECASE,
@@ -95,7 +97,7 @@ class Unsupported(Supported):
         assert not WRONG_CAUSE.search(error), f"the error blames something else: {error}"
         if needs_cause:
             assert re.search(rf"\b{self.recipe.cause}\b", error), f"the error lacks {self.recipe.cause!r}: {error}"
-            assert FIX.search(error), f"the error names no fix: {error}"
+            assert FIX.search(GENERIC_HINT.sub("", error)), f"the error names no fix: {error}"
 
     def broker(self) -> None:
         try:

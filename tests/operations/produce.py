@@ -64,7 +64,7 @@ JSON_ERRORS = [
 ]
 RUST_TERMS = re.compile(r"\b(i32|i64|map|sequence)\b")
 # This hint follows many errors, and must not satisfy a pattern.
-GENERIC_HINT = re.compile(r"; --json takes .*")
+GENERIC_HINT = re.compile(r"; --json expects .*")
 
 
 def input_and_values(form: str, rows: list[str]) -> tuple[str, list[bytes]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import socket
 from concurrent.futures import Future, ThreadPoolExecutor
 
@@ -13,7 +14,7 @@ from .fixture import CLUSTER, DEADLINE_SECONDS, Fixture, await_healthy
 from .names import Names
 from .workload import Workload
 
-LOG_LINE = "reached another broker"
+LOG_LINE = "reached (the wrong|another) broker"
 
 
 class MovingCluster:
@@ -48,7 +49,7 @@ class MovingCluster:
         return self.published[broker_id]
 
     def reporting(self) -> list[int]:
-        return [broker_id for broker_id, broker in self.cluster.brokers.items() if LOG_LINE in broker.log()]
+        return [broker_id for broker_id, broker in self.cluster.brokers.items() if re.search(LOG_LINE, broker.log())]
 
     def move(self, addresses: dict[int, int]) -> None:
         """Restarts these brokers together. It does not wait: a broker may not get ready while its name is stale."""
