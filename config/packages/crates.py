@@ -1,6 +1,6 @@
-"""The crates that are linked into the binary, as a bill of materials and as their licenses' texts.
+"""Lists the third-party crates that are linked into the binary, as a bill of materials and as license texts.
 
-Run as a script, it prints the texts.
+When run as a script, it prints the license texts.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TREE_LINE = re.compile(r"(?P<depth>\d+)(?P<name>\S+) v(?P<version>\S+)")
 LICENSE_FILE = re.compile(r"licen[cs]e|copying|copyright|notice|unlicense", re.IGNORECASE)
 C_LIBRARIES = {"tikv-jemalloc-sys": ("jemalloc", "BSD-2-Clause"), "zstd-sys": ("zstd", "BSD-3-Clause OR GPL-2.0-only")}
-"""What crates compile from sources that they bring along. The crate's version has the library's behind a plus."""
+"""C libraries that crates bundle. The library's version follows the plus sign in the crate's version."""
 
 
 @dataclass
@@ -41,23 +41,28 @@ def output(*command: str) -> str:
 
 @functools.cache
 def linked() -> list[Crate]:
-    """Ottla first. Only `cargo tree` leaves out what tests, build scripts, macros and unused features need."""
+    """Ottla, then the third-party crates. All workspace crates count as Ottla, which inherits their dependencies.
+
+    Unlike `cargo metadata`, `cargo tree` can omit the dependencies of tests, build scripts, macros and unused features.
+    """
     host = output("rustc", "--print", "host-tuple").strip()
     metadata = json.loads(
         output("cargo", "metadata", "-q", "--locked", "--format-version=1", "--filter-platform", host)
     )
     known = {(about["name"], about["version"]): about for about in metadata["packages"]}
-    tree = output("cargo", "tree", "-q", "--locked", "--edges=normal,no-proc-macro", "--prefix=depth", "--color=never")
+    options = ("--edges=normal,no-proc-macro", "--prefix=depth", "--color=never")
+    tree = output("cargo", "tree", "-q", "--locked", "-p", "ottla", *options)
     crates: dict[tuple[str, str], Crate] = {}
     path: list[Crate] = []
     for line in tree.splitlines():
         found = TREE_LINE.match(line)
         if found is None:
-            raise ValueError(f"cargo tree has printed a line that names no crate: {line}")
+            raise ValueError(f"unexpected line in the output of cargo tree: {line}")
         key = (found["name"], found["version"])
-        crate = crates.setdefault(key, Crate(known[key]))
+        is_internal = bool(path) and known[key]["id"] in metadata["workspace_members"]
+        crate = path[0] if is_internal else crates.setdefault(key, Crate(known[key]))
         path[int(found["depth"]) :] = [crate]
-        if len(path) > 1:
+        if len(path) > 1 and not is_internal:
             path[-2].needs.add(crate.url)
     return list(crates.values())
 
@@ -116,7 +121,7 @@ def licenses() -> str:
                 texts.setdefault(file.read_text(errors="replace").strip(), []).append(name)
     rule = "=" * 79
     bodies = (f"\n{rule}\n" + "\n".join(dict.fromkeys(names)) + f"\n{rule}\n{text}\n" for text, names in texts.items())
-    return "Ottla contains these libraries.\n\n" + "".join(heads) + "".join(bodies)
+    return "Ottla includes the following third-party libraries.\n\n" + "".join(heads) + "".join(bodies)
 
 
 if __name__ == "__main__":

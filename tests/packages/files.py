@@ -1,10 +1,11 @@
-"""What is checked without a broker: checksums, the bill of materials, the crate, Debian's rules."""
+"""What is checked without a broker: checksums, the bill of materials, the source tarball, Debian's rules."""
 
 from __future__ import annotations
 
 import hashlib
 import json
 import re
+import tomllib
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -24,6 +25,8 @@ sys.exit(JsonStrictValidator(SchemaVersion.V1_6).validate_str(sys.stdin.read()))
 SOURCE_OF_A_CRATE = re.compile(rb"/registry/src/[\w.-]+/([\w.+-]+)/src/")
 """As the binary names it where that crate may panic."""
 EMBEDDED = re.compile(r'include(?:_str|_bytes)?!\(\s*(concat!\(env!\("CARGO_MANIFEST_DIR"\),\s*)?"([^"]+)"')
+SOURCE_FILES = (".commit", "Cargo.lock", "Cargo.toml", "LICENSE", "README.md")
+SOURCE_DIRECTORIES = ("benches", "config", "docs", "proto", "src", "tests")
 
 
 def unpack(archive: Path, home: Path) -> Path:
@@ -35,7 +38,7 @@ def unpack(archive: Path, home: Path) -> Path:
 
 def the_checksums_name_every_package(made: Made, _home: Path, _after: ExitStack) -> None:
     checked = run("env", "-C", made.directory, "LC_ALL=C", "sha256sum", "--strict", "--check", "SHA256SUMS")
-    kinds = ("*-linux-*.tar.gz", "*.deb", "*.crate", "*-chart.tgz", "*-image-*.tar.gz", "*.cdx.json")
+    kinds = ("*-linux-*.tar.gz", "*.deb", "*-source.tar.gz", "*-chart.tgz", "*-image-*.tar.gz", "*.cdx.json")
     expect("checked", sorted(checked.splitlines()), sorted(f"{made.one(kind).name}: OK" for kind in kinds))
 
 
@@ -52,27 +55,53 @@ def the_bill_of_materials_names_what_is_linked(made: Made, home: Path, _after: E
     expect("crates in the binary that are not listed", seen - listed, set())
     names = {entry["name"] for entry in bom["components"]}
     expect("crates of tests, macros and build scripts", names & {"rdkafka", "proptest", "shuttle", "syn", "cc"}, set())
+    expect("workspace crates among the components", [name for name in names if name.startswith("ottla")], [])
+
+    root = bom["metadata"]["component"]["bom-ref"]
+    refs = {root, *(entry["bom-ref"] for entry in bom["components"] if "bom-ref" in entry)}
+    graph = {entry["ref"]: entry["dependsOn"] for entry in bom["dependencies"]}
+    expect("components that are not nodes of the graph, or vice versa", refs ^ graph.keys(), set())
+    dependencies = {ref for needs in graph.values() for ref in needs}
+    expect("dangling dependencies, and components that nothing depends on", dependencies ^ (refs - {root}), set())
     print(f"{len(listed)} components, {len(seen)} of which show in the binary")
 
 
-def the_crate_has_what_the_sources_embed(made: Made, home: Path, _after: ExitStack) -> None:
-    top = unpack(made.one("*.crate"), home)
-    needed = [top / "Cargo.lock", top / "LICENSE"]
+def the_source_tarball_is_complete_and_reproducible(made: Made, home: Path, _after: ExitStack) -> None:
+    archive = made.one("*-source.tar.gz")
+    top = unpack(archive, home)
+    expect("top-level entries", list(home.iterdir()), [top])
+    expect("their contents", {it.name for it in top.iterdir()}, {*SOURCE_FILES, *SOURCE_DIRECTORIES})
+    commit = (top / ".commit").read_text()
+    expect(f"{commit!r} is a short commit id", bool(re.fullmatch(r"[0-9a-f]{7,}\n", commit)), True)
+
+    needed = []
     for source in top.glob("src/**/*.rs"):
-        for from_top, path in EMBEDDED.findall(source.read_text()):
-            needed.append(Path(f"{top}{path}") if from_top else source.parent / path)
+        crate = next(directory for directory in source.parents if (directory / "Cargo.toml").exists())
+        for from_manifest, path in EMBEDDED.findall(source.read_text()):
+            needed.append(Path(f"{crate}{path}") if from_manifest else source.parent / path)
     expect("the generated code is found", any(file.parent.name == "proto" for file in needed), True)
     expect("missing files", [str(file) for file in needed if not file.is_file()], [])
+
+    locked = tomllib.loads((top / "Cargo.lock").read_text())["package"]
+    manifests = [tomllib.loads(file.read_text()) for file in top.glob("**/Cargo.toml")]
+    present = {manifest["package"]["name"] for manifest in manifests if "package" in manifest}
+    expect("workspace crates without a manifest", {it["name"] for it in locked if "source" not in it} - present, set())
+
+    # Packages from --packages may have been built from another commit.
+    if not made.given:
+        again = made.make("again", made.binary, "--only", "source") / archive.name
+        expect("a second build is identical", again.read_bytes() == archive.read_bytes(), True)
 
 
 def lintian_finds_nothing(made: Made, _home: Path, _after: ExitStack) -> None:
     run(programs.apt("lintian", "lintian"), "--allow-root", "--fail-on", "error,warning", made.one("*.deb"))
 
 
-def cargo_installs_from_git_and_the_crate(made: Made, home: Path, _after: ExitStack) -> None:
-    """The README's quick build, of the last commit and of the crate. The two share their compiled dependencies."""
+def cargo_installs_from_git_and_source(made: Made, home: Path, _after: ExitStack) -> None:
+    """The README's quick build, of the last commit and of the source tarball. Both share compiled dependencies."""
     quick = ["--locked", "--profile", "quick", "--no-default-features", "--target-dir", home / "target"]
-    sources = {"git": ("--git", ROOT.as_uri()), "crate": ("--path", unpack(made.one("*.crate"), home))}
+    unpacked = unpack(made.one("*-source.tar.gz"), home)
+    sources = {"git": ("--git", ROOT.as_uri(), "ottla"), "source": ("--path", unpacked)}
     for name, source in sources.items():
         run("cargo", "install", *source, *quick, "--root", home / name, seconds=3600)
         expect_in(": ok", run(home / name / "bin/ottla", "config", "check", ROOT / "config/ottla.toml"))

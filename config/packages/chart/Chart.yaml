@@ -1,8 +1,8 @@
 apiVersion: v2
 name: ottla
-description: A cluster of Ottla, an event-streaming broker that speaks the Apache Kafka protocol
+description: Deploys a cluster of Ottla, an event-streaming broker compatible with Apache Kafka
 type: application
-version: 0.1.0
-appVersion: 0.1.0
-# From this version on a pod has its ordinal as a label, which becomes the broker's id.
+version: 0.2.0-dev
+appVersion: 0.2.0-dev
+# The broker id comes from the pod index label, which Kubernetes 1.28 introduced.
 kubeVersion: ">=1.28.0-0"

@@ -1,52 +1,53 @@
-# Brokers, with the ids 0, 1, 2 and so on. Before you lower it, drain and remove those with the highest ids.
+# The number of brokers. Broker ids start at 0. To scale down, first drain the brokers with the highest ids, then lower
+# this value and remove them from the cluster.
 replicas: 3
 
 image:
   repository: localhost/ottla
-  # Empty: the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets.
+  # The names of image pull Secrets.
   pullSecrets: []
 
-# Name both Secrets, or set open.
+# Set both tlsSecret and passwordSecret, or set open.
 security:
-  # A Secret with tls.crt, tls.key and ca.crt, for all brokers.
+  # The name of a Secret with tls.crt, tls.key and ca.crt. All brokers share this certificate.
   tlsSecret: ""
-  # A Secret with the key "password": that of the user admin.
+  # The name of a Secret whose "password" key holds the password of the admin user.
   passwordSecret: ""
-  # True: no TLS and no login. Every pod that reaches the brokers may read, change and delete everything.
+  # Disables TLS and authentication. Any pod that can reach the brokers can read, change and delete everything.
   open: false
 
-# The port of the console, the metrics and the probes.
+# The admin port, which serves the console, metrics and health probes.
 admin:
-  # HTTPS, with the certificate of security.tlsSecret.
+  # Serve HTTPS with the certificate in security.tlsSecret.
   tls: false
-  # A Secret with the key "token", which /metrics then asks for.
+  # The name of a Secret with a "token" key. If set, /metrics requires this bearer token.
   tokenSecret: ""
-  # Names under which the console is reached besides those of the Services, such as that of an Ingress.
+  # Host names that the console accepts in addition to the Service names, such as the host of an Ingress.
   hosts: []
 
-# More keys of the brokers' configuration file, by section. A change restarts the brokers one by one.
+# Additional broker configuration, by section. A change triggers a rolling restart. For example:
 #   topics:
 #     retention_bytes: 1073741824
 config: {}
-# More of the container's environment, as in a pod.
+# Additional environment variables, in the format of a container's env.
 env: []
 
-# Each broker's volume. It outlives the release.
+# The persistent volume of each broker. Uninstalling the release does not delete it.
 storage:
   size: 20Gi
-  # Empty: the default class.
+  # Defaults to the default StorageClass.
   className: ""
 
-# There is no limit of memory, since the page cache would count against it.
+# No memory limit is set, because the page cache would count against it.
 resources:
   requests:
     cpu: 500m
     memory: 1Gi
 
-# "required": no two brokers share a node. "preferred": they may, as on a laptop.
+# "required" schedules each broker on a different node. "preferred" lets brokers share a node, for example on a laptop.
 antiAffinity: required
 nodeSelector: {}
 tolerations: []
@@ -54,12 +55,12 @@ topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
 
-# "RollingUpdate": a change restarts the brokers one at a time. "OnDelete": you delete the pods yourself.
+# With "RollingUpdate", a change restarts the brokers one at a time. With "OnDelete", you delete the pods yourself.
 updateStrategy: RollingUpdate
 # An extra pause after each broker has caught up. Rolling updates ignore it before Kubernetes 1.34.
 minReadySeconds: 30
-# A deleted pod keeps serving until every partition has an in-sync majority without it, but for at most this long,
-# less 30 seconds for the shutdown. Then it stops regardless. Allow for the time that a broker needs to catch up.
+# A deleted pod keeps serving until every partition has an in-sync majority without it. It waits at most this long,
+# minus 30 seconds for the shutdown, and then stops regardless. Allow enough time for a broker to catch up.
 terminationGracePeriodSeconds: 600
 
 podSecurityContext:
@@ -67,22 +68,23 @@ podSecurityContext:
   runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
-  # Otherwise each start walks through all files of the volume.
+  # Without this, the kubelet changes the ownership of every file on the volume at each start.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
 
-# For the Prometheus Operator.
+# Creates a ServiceMonitor for the Prometheus Operator.
 serviceMonitor:
   enabled: false
   interval: 15s
   labels: {}
 
 clusterDomain: cluster.local
-# True: the pods have IPv6 addresses.
+# Enable this if the pods have IPv6 addresses.
 ipv6: false
 
-# Replaces the chart's name, or its alias, in labels and in the names of objects.
+# Overrides the chart name or alias in labels and object names.
 nameOverride: ""
-# Replaces the names of objects, which are RELEASE-CHART cut to 52 characters. Changing either creates new volumes.
+# Overrides object names, which default to RELEASE-CHART truncated to 52 characters.
+# Changing either override on an existing release creates new, empty volumes.
 fullnameOverride: ""

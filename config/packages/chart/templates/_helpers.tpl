@@ -1,25 +1,25 @@
-{{/* In a subchart, .Chart.Name is the alias, which may have characters that Kubernetes allows in no name. */}}
+{{/* In a subchart, .Chart.Name is the alias, which may contain characters that are invalid in Kubernetes names. */}}
 {{- define "ottla.chartName" -}}
 {{- .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" -}}
 {{- end -}}
 
-{{/* A StatefulSet with a longer name gets no pods: Kubernetes puts it and a hash into a label. */}}
+{{/* A StatefulSet with a name over 52 characters gets no pods, because the name and a hash must fit in a label. */}}
 {{- define "ottla.name" -}}
 {{- $chart := include "ottla.chartName" . -}}
 {{- $name := printf "%s-%s" .Release.Name $chart -}}
-{{- /* Never for an alias: a release's name may contain two of them. */ -}}
+{{- /* Not for aliases: a release name may contain two aliases, whose names would then collide. */ -}}
 {{- if and (eq $chart "ottla") (contains $chart .Release.Name) -}}
   {{- $name = .Release.Name -}}
 {{- end -}}
 {{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* The name by which clients find the cluster. */}}
+{{/* The bootstrap host name for clients. */}}
 {{- define "ottla.host" -}}
 {{- printf "%s.%s.svc.%s" (include "ottla.name" .) .Release.Namespace .Values.clusterDomain -}}
 {{- end -}}
 
-{{/* What follows a pod's name in its broker's address. */}}
+{{/* The DNS suffix of the brokers' pod names. */}}
 {{- define "ottla.domain" -}}
 {{- printf "%s-brokers.%s.svc.%s" (include "ottla.name" .) .Release.Namespace .Values.clusterDomain -}}
 {{- end -}}
@@ -35,15 +35,15 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
-{{/* Ends the installation where the brokers would refuse to start, or be more open than the values seem to say. */}}
+{{/* Fails the installation if the brokers would refuse to start, or would be less secure than the values suggest. */}}
 {{- define "ottla.check" -}}
 {{- with .Values.security -}}
   {{- if and .open (or .tlsSecret .passwordSecret) -}}
-    {{- fail "security.open is set beside a Secret: a cluster is either open or closed" -}}
+    {{- fail "security.open cannot be combined with security.tlsSecret or security.passwordSecret: a cluster is either open or secured" -}}
   {{- else if not (or .open (and .tlsSecret .passwordSecret)) -}}
-    {{- fail "name security.tlsSecret and security.passwordSecret (docs/get-started/install.md tells how to make them), or let every pod in with --set security.open=true" -}}
+    {{- fail "set security.tlsSecret and security.passwordSecret (see docs/get-started/install.md), or give every pod unauthenticated access with --set security.open=true" -}}
   {{- else if and $.Values.admin.tls .open -}}
-    {{- fail "admin.tls needs the certificate of security.tlsSecret" -}}
+    {{- fail "admin.tls needs the certificate in security.tlsSecret" -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -83,7 +83,7 @@ and they resolve while pods terminate, when the client Service may have no endpo
 {{- define "ottla.toml" -}}
 {{- $name := include "ottla.name" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
-{{- /* At most three seeds, so that more brokers change no file and restart no pod. */ -}}
+{{- /* At most three seeds, so that adding brokers neither changes this file nor restarts pods. */ -}}
 {{- $seeds := list -}}
 {{- range until (min 3 .Values.replicas | int) -}}
   {{- $seeds = append $seeds (printf "%s-%d.%s:9192" $name . (include "ottla.domain" $)) -}}
@@ -109,13 +109,13 @@ and they resolve while pods terminate, when the client Service may have no endpo
   {{- range $key, $value := $keys -}}
     {{- $full := printf "%s.%s" $section $key -}}
     {{- if or (hasKey $ours $key) (has $full (list "broker.id" "kafka.advertise" "cluster.advertise")) -}}
-      {{- fail (printf "config.%s is set by the chart: leave it out" $full) -}}
+      {{- fail (printf "config.%s is set by the chart: remove it from your values" $full) -}}
     {{- end -}}
     {{- $_ := set $ours $key $value -}}
   {{- end -}}
   {{- $_ := set $file $section $ours -}}
 {{- end -}}
-{{- /* Helm's toToml would write whole numbers as fractions. These values read the same in JSON and TOML. */ -}}
+{{- /* Helm's toToml would write integers as floats. These values have the same syntax in JSON and TOML. */ -}}
 {{- range $section, $keys := $file }}
 [{{ $section }}]
 {{- range $key, $value := $keys }}

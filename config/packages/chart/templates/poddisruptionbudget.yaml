@@ -5,7 +5,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "ottla.labels" . | nindent 4 }}
 spec:
-  # A partition of three replicas bears the loss of one, however many brokers there are.
+  # A partition with three replicas tolerates the loss of only one, regardless of the number of brokers.
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "ottla.selector" . | nindent 6 }}

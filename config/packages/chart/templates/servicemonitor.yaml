@@ -14,7 +14,7 @@ spec:
     - port: admin
       interval: {{ .Values.serviceMonitor.interval }}
       relabelings:
-        # The alerts take each job for one cluster.
+        # The alert rules treat each job as one cluster.
         - {targetLabel: job, replacement: "{{ .Release.Namespace }}/{{ include "ottla.name" . }}", action: replace}
         # A pod's address changes at each restart; its name does not.
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance, action: replace}

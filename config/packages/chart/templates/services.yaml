@@ -1,4 +1,4 @@
-# Where clients and browsers begin: any broker that is ready.
+# The bootstrap address for clients and the console. It routes to any ready broker.
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,13 +7,13 @@ metadata:
   labels: {{- include "ottla.labels" . | nindent 4 }}
 spec:
   selector: {{- include "ottla.selector" . | nindent 4 }}
-  # A login to the console holds at one broker.
+  # A console session is valid on only one broker.
   sessionAffinity: ClientIP
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: admin, port: 9644, targetPort: admin}
 ---
-# Gives each broker its name.
+# The headless Service that gives each broker a stable DNS name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ metadata:
     app.kubernetes.io/component: brokers
 spec:
   clusterIP: None
-  # A broker gets ready only after it has found the others.
+  # Brokers must resolve each other before they can become ready.
   publishNotReadyAddresses: true
   selector: {{- include "ottla.selector" . | nindent 4 }}
   ports:

@@ -9,7 +9,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "ottla.name" . }}-brokers
-  # No broker is ready before all seeds are there, so they cannot start in turn.
+  # A new cluster becomes ready only once all seeds are running, so the pods cannot start one by one.
   podManagementPolicy: Parallel
   minReadySeconds: {{ .Values.minReadySeconds }}
   updateStrategy:
@@ -71,7 +71,7 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: cluster, containerPort: 9192}
             - {name: admin, containerPort: 9644}
-          # The admin port opens when the broker is ready. Until then it may read back logs, or wait for the others.
+          # The admin port opens when the broker is ready. Until then it may be recovering logs or waiting for peers.
           startupProbe:
             httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 2
@@ -92,7 +92,7 @@ spec:
             preStop:
               exec:
                 command: {{- include "ottla.preStop" . | nindent 18 }}
-          # Shows in `kubectl describe pod` why a broker has ended.
+          # Shows in `kubectl describe pod` why a broker exited.
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
