@@ -18,7 +18,8 @@ WRITTEN_PART = 10
 """One partition in so many is written to."""
 TOPICS_MAX_PARTITIONS = 500
 """The most partitions of a topic that is not written to."""
-NOT_HEARD = "a broker is not heard any more"
+NOT_HEARD = "a broker is unreachable broker="
+"""Includes the field name, because a starting broker logs the same message with `address=`."""
 
 
 def peak_mb(cluster: Cluster, number: int) -> int:

@@ -32,7 +32,7 @@ HOST, SECURE_PORTS = "127.0.0.1", 200
 PATIENCE = 60.0
 NOT_AUTHORIZED = 29
 SUSPICIONS = "ottla_cluster_suspicions"
-NO_ADMINISTRATOR = "No user who can sign in could change ACLs"
+NO_ADMINISTRATOR = "Enforcing ACLs would leave no user able to change them"
 HTTP2_HELLO = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 """What a broker sends first to another: the preface, and empty settings. The other answers with its settings."""
 HTTP2_SETTINGS = b"\4"

@@ -157,7 +157,7 @@ def strangers_refused(cluster: Cluster, ledger: Ledger) -> None:
     lost = Ottla(foreign.brokers[3].data_dir, **cluster.brokers[3].settings)
     lost.log_file = cluster.home / "log-foreign"
     lost.port = cluster.brokers[3].port
-    say(f"a directory of another cluster: {refused(lost, 'another cluster')}")
+    say(f"a directory of another cluster: {refused(lost, 'the data directory belongs to cluster')}")
     cluster.start(3)
     agree(cluster)
     cluster.wait_caught_up(3, TOPIC, PARTITIONS)
@@ -170,7 +170,7 @@ def alone_founds_nothing(cluster: Cluster, ledger: Ledger, number: int) -> None:
     broker.kill()
     cluster.wipe(number)
     broker.configure(cluster_seeds=broker.settings["cluster_listen"])
-    say(f"seeds that name only itself: {refused(broker, 'name one of them in cluster.seeds')}")
+    say(f"seeds that name only itself: {refused(broker, 'add one of them to cluster.seeds')}")
     if (broker.data_dir / "identity.toml").exists():
         raise AssertionError("a cluster was founded")
     all_there(cluster, ledger, f"broker {number} has no cluster", cluster.others(number))
@@ -203,7 +203,7 @@ def founded_alone(cluster: Cluster, ledger: Ledger, number: int) -> None:
     all_there(cluster, ledger, f"broker {number} has a cluster of its own", cluster.others(number))
     broker.stop()
     broker.configure(cluster_seeds=seeds)
-    say(f"with the seeds of old: {refused(broker, 'another cluster')}")
+    say(f"with the seeds of old: {refused(broker, 'the data directory belongs to cluster')}")
     cluster.wipe(number)
     cluster.start(number)
     agree(cluster)

@@ -18,14 +18,15 @@ PATIENCE = 60.0
 NEWEST = 4
 """The highest level that this version knows."""
 MOVED, RESERVED = "moved", "__transaction_state"
-NAME_TAKEN = "delete that topic first"
-NOTHING = "there is nothing to raise"
-OLDER = "which knows levels up to 1: replace it first"
-AWAY = "does not answer"
-READY = f"Every broker is ready for level {NEWEST}"
-RAISED = f"The cluster has level {NEWEST}."
+NAME_TAKEN = "Delete that topic first"
+NO_LEVELS = "The queried broker does not support cluster versions"
+NOTHING = "there is nothing to upgrade"
+OLDER = "which supports cluster versions up to 1: upgrade it first"
+AWAY = "is not responding"
+READY = f"Every broker is ready for cluster version {NEWEST}"
+RAISED = f"The cluster version is now {NEWEST}."
 TOO_NEW = f"has format {NEWEST}; this binary knows formats up to 1"
-NOT_TAKEN_IN = f"the cluster has level {NEWEST}"
+NOT_TAKEN_IN = f"the cluster version is {NEWEST}"
 IN_USE = 1000
 """Added to the level in a directory's format number while its broker runs, and after a crash."""
 CRASHED = f"has format {IN_USE + 1}; this binary knows formats up to 1"
@@ -142,7 +143,7 @@ def raise_level(cluster: Cluster) -> None:
     first, second, third = cluster.brokers.values()
     # To the released version this is a name like any other.
     run_ottla("topic", "create", RESERVED, "--brokers", first.bootstrap)
-    upgrade(first, this, 0, NOTHING, "--apply")
+    upgrade(first, this, 0, NO_LEVELS, "--apply")
     replace(first, None)
     has_no_transactions(first)
     upgrade(first, this, 1, NAME_TAKEN, "--apply")
@@ -188,13 +189,13 @@ def superseded(home: Path, port: int, newer: Path) -> None:
     first.binary = second.binary = newer
     try:
         cluster.start()
-        upgrade(first, newer, 1, f"which knows levels up to {NEWEST}", "--apply")
+        upgrade(first, newer, 1, f"which supports cluster versions up to {NEWEST}", "--apply")
         replace(third, newer)
-        upgrade(first, newer, 0, f"The cluster has level {NEWEST + 1}.", "--apply")
+        upgrade(first, newer, 0, f"The cluster version is now {NEWEST + 1}.", "--apply")
         third.stop()
-        refused(third, None, f"has format {NEWEST + 1}; this binary knows formats up to {NEWEST}")
+        refused(third, None, f"has format {NEWEST + 1}; this binary supports formats up to {NEWEST}")
         cluster.brokers[4] = cluster.make(4)
-        refused(cluster.brokers[4], None, f"the cluster has level {NEWEST + 1}")
+        refused(cluster.brokers[4], None, f"the cluster version is {NEWEST + 1}")
     finally:
         cluster.remove()
 

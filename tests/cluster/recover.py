@@ -21,7 +21,8 @@ from .records import Settings
 
 AFTER = "after"
 MANY, MANY_PARTITIONS = "many", 60
-WORDS = "another data directory"
+WORDS = "a different data directory"
+DECLARED_LOST = re.compile("declared (a broker permanently )?lost")
 
 
 def recover(cluster: Cluster, number: int, *arguments: str) -> tuple[int, str]:
@@ -51,11 +52,12 @@ def looked_at(cluster: Cluster, survivor: int, lost: list[int]) -> None:
     home = cluster.brokers[survivor].data_dir
     before = contents(home)
     names = ",".join(map(str, lost))
-    said(recover(cluster, survivor, "--lost", str(lost[0])), 1, "are left: start them")
-    said(recover(cluster, survivor, "--lost", f"{survivor},{lost[0]}"), 1, "it is not lost")
+    said(recover(cluster, survivor, "--lost", str(lost[0])), 1, "survive: start them")
+    said(recover(cluster, survivor, "--lost", f"{survivor},{lost[0]}"), 1, "so it cannot be declared lost")
     said(recover(cluster, survivor, "--lost", f"{names},9"), 1, "there is no broker 9")
     outcome = recover(cluster, survivor, "--lost", names)
-    said(outcome, 0, "Nothing was changed", f"{PARTITIONS} partitions go on", "nothing is lost then")
+    recovered = f"(records that only the lost brokers had are gone): {PARTITIONS} partitions"
+    said(outcome, 0, "Nothing was changed", recovered, "and nothing is lost")
     print(outcome[1], flush=True)
     after = contents(home)
     expect("files that a look has changed", [name for name in before | after if before.get(name) != after.get(name)], [])
@@ -201,12 +203,12 @@ def some_partitions(home: Path, port: int) -> None:
             done = subprocess.run([*command, *arguments], capture_output=True, text=True)
             return done.returncode, done.stdout + done.stderr
 
-        table = [f"{TOPIC:5}  {at:<9}  goes on from the longest log left  {next(iter(set(before[at].replicas) - set(lost)))}" for at in doomed]
+        table = [f"{TOPIC:5}  {at:<9}  recovered from the longest surviving log  {next(iter(set(before[at].replicas) - set(lost)))}" for at in doomed]
         eventually("those that were killed are not heard any more", lambda: tell("--lost", names)[0], 0, 30.0)
         said(tell("--lost", f"{lost[0]},{left[0]}", "--apply"), 1, "is running")
         said(tell("--lost", f"{lost[0]},9", "--apply"), 1, "not currently registered")
         said(tell("--lost", names), 0, "Nothing was changed", *table)
-        expect("brokers that have heard of it", [at for at in left if "given up" in cluster.brokers[at].log()], [])
+        expect("brokers that have heard of it", [at for at in left if DECLARED_LOST.search(cluster.brokers[at].log())], [])
         said(tell("--lost", names, "--apply"), 0, "Done.")
         began = time.monotonic()
         # The survivors skip terms that the lost replicas may have reached.

@@ -26,7 +26,7 @@ SEGMENT_BYTES = 1 << 20
 HEADER_BYTES = 61
 BLOCK = 4096
 """What is written past the page cache comes in whole blocks."""
-MENDED = "a damaged range is whole again"
+MENDED = "repaired a corrupt range"
 MEND_SECONDS = 60.0
 SCRUB_FAST = str(64 << 20)
 INDEX_DIGITS = re.compile(r"^(\d{20})-(\d{20})-(\d{10})\.log$")

@@ -25,8 +25,22 @@ PROTOCOLS = ("classic", "consumer")
 KEPT = "kept-{}"
 WRITTEN, TRIMMED = 10, 4
 WORK_SECONDS = 60.0
-CUT_TAIL = "cut an unsynced tail"
-DAMAGED = ("is damaged", "could not be read", "cannot be read", "newer version", "replica-divergence")
+CUT_TAIL = ("cut an unsynced tail", "truncated an unsynced tail")
+DAMAGED = (
+    "is damaged",
+    "is corrupt",
+    "a corrupt directory",
+    "corrupt ranges are not served",
+    "could not be read",
+    "cannot be read",
+    "cannot be decoded",
+    "cannot parse the metric line",
+    "failed to decode a heartbeat response",
+    "failed to read a request before authentication",
+    "malformed message from a peer",
+    "newer version",
+    "replica-divergence",
+)
 """What a broker logs about bytes that it does not understand."""
 
 
@@ -168,7 +182,7 @@ class Upgrade(Rounds):
 
     def said(self) -> list[str]:
         """What the brokers have logged about bytes that they did not understand."""
-        words = (CUT_TAIL, *DAMAGED)
+        words = (*CUT_TAIL, *DAMAGED)
         return [
             f"not-understood: broker {number}: {line}"
             for number, broker in self.cluster.brokers.items()

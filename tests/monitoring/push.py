@@ -25,7 +25,7 @@ from harness.table import eventually, expect
 
 from .samples import GROUP, PATIENCE_SECONDS, RECORDS, TOPIC, Key, fill, scrape, text_of
 
-FAILS, WORKS_AGAIN = "metrics cannot be pushed to admin.otlp", "metrics are pushed to admin.otlp again"
+FAILS, WORKS_AGAIN = "failed to push metrics to admin.otlp", "resumed pushing metrics to admin.otlp"
 SECRET = "Bearer s3cr3t"
 RESTLESS = ("process_", "ottla_disk_free", "ottla_otlp_pushes", "ottla_log_scrubbed")
 """These change while no client does anything."""
@@ -180,7 +180,7 @@ def failures_are_told_once_and_without_secrets(home: Path) -> None:
     config = {"admin_otlp_authorization": f"file:{home / 'secret'}", "log_level": "debug"}
     partial = service.ExportMetricsServiceResponse(partial_success={"rejected_data_points": 3, "error_message": SECRET})
     failures = {
-        "the answer is 401": (401, SECRET.encode()),
+        "the server returned 401": (401, SECRET.encode()),
         "rejected 3 points": (200, partial.SerializeToString()),
         "length limit exceeded": (200, bytes(5 << 20)),
     }
@@ -202,7 +202,7 @@ def a_silent_collector_holds_up_neither_clients_nor_the_stop(home: Path) -> None
         broker.start()
         collector.take()
         fill(broker.bootstrap, 1)
-        eventually("the warning", lambda: "no answer" in broker.log(), True, PATIENCE_SECONDS)
+        eventually("the warning", lambda: "the request timed out" in broker.log(), True, PATIENCE_SECONDS)
         collector.take()
         assert collector.pushes.qsize() < broker.metric("ottla_otlp_pushes_failed"), "one push at a time"
         broker.stop()

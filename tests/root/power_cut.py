@@ -21,7 +21,7 @@ PARTITIONS, ACKED_A_ROUND, SEGMENT_BYTES = 8, 10_000, 1 << 20
 PRODUCERS = 2
 IMAGE_MIB = 3072
 CUTS_TRIED = 50
-NOTICED = ("the page cache was lost since this partition was written to",)
+NOTICED = ("the page cache was lost and the partition has no leader", "the page cache was lost, possibly including")
 
 
 def stopped(pid: int) -> bool:
