@@ -1,10 +1,11 @@
 # promtool test rules config/monitoring/alerts-test.yml
 #
-# Each alert fires, not too early, and not for a near miss. The checks ask for ALERTS, so that they repeat no texts.
+# Checks that each alert fires, but not too early and not for a near miss. The tests query ALERTS so that they do not
+# have to repeat the annotations.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: "OttlaClusterDown: no broker answers; one of two is enough; another product's job is left alone"
+  - name: "OttlaClusterDown: fires if no broker responds, but not if one does, or for another product's job"
     interval: 1m
     input_series:
       - {series: 'up{job="ottla", instance="a"}', values: 0x9}
@@ -21,7 +22,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla"}', value: 1}
 
-  - name: "OttlaClusterDown: brokers that push fall silent, until that is an hour ago"
+  - name: "OttlaClusterDown: fires for an hour after brokers stop pushing metrics"
     interval: 1m
     input_series:
       - {series: 'ottla_build_info{job="shop/ottla", instance="a"}', values: 1x5}
@@ -37,7 +38,7 @@ tests:
         eval_time: 70m
         exp_samples: []
 
-  - name: "OttlaBrokerDown: away for long, but not for a restart"
+  - name: "OttlaBrokerDown: fires for a long outage, but not for a restart"
     interval: 1m
     input_series:
       - {series: 'up{job="ottla", instance="a"}', values: 0x9}
@@ -52,14 +53,14 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaBrokerNotHeard: one broker for long, but not one after the other"
+  - name: "OttlaBrokerUnreachable: fires if one broker stays unreachable, but not for a rolling restart"
     interval: 1m
     input_series:
-      - {series: 'ottla_cluster_peer_heard{job="ottla", instance="a", broker="3"}', values: 0x9}
-      - {series: 'ottla_cluster_peer_heard{job="ottla-other", instance="a", broker="2"}', values: 0 0 1x7}
-      - {series: 'ottla_cluster_peer_heard{job="ottla-other", instance="a", broker="3"}', values: 1 1 0 0 1x5}
+      - {series: 'ottla_cluster_peer_reachable{job="ottla", instance="a", broker="3"}', values: 0x9}
+      - {series: 'ottla_cluster_peer_reachable{job="ottla-other", instance="a", broker="2"}', values: 0 0 1x7}
+      - {series: 'ottla_cluster_peer_reachable{job="ottla-other", instance="a", broker="3"}', values: 1 1 0 0 1x5}
     promql_expr_test:
-      - expr: &firing group by (job, broker) (ALERTS{alertname="OttlaBrokerNotHeard", alertstate="firing"})
+      - expr: &firing group by (job, broker) (ALERTS{alertname="OttlaBrokerUnreachable", alertstate="firing"})
         eval_time: 1m
         exp_samples: []
       - expr: *firing
@@ -67,7 +68,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", broker="3"}', value: 1}
 
-  - name: "OttlaNoController: no broker leads the metadata; the leader of another cluster does not count"
+  - name: "OttlaNoController: fires without a controller leader, even if another cluster has one"
     interval: 1m
     input_series:
       - {series: 'ottla_cluster_controller{job="ottla", instance="a"}', values: 0x9}
@@ -82,7 +83,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla"}', value: 1}
 
-  - name: "OttlaPartitionsLeaderless: all brokers say so; one that is cut off does not count"
+  - name: "OttlaPartitionsLeaderless: fires if all brokers agree, but not for one isolated broker"
     interval: 1m
     input_series:
       - {series: 'ottla_cluster_partitions_leaderless{job="ottla", instance="a"}', values: 2x9}
@@ -97,17 +98,17 @@ tests:
         exp_samples:
           - {labels: '{job="ottla"}', value: 1}
 
-  - name: "OttlaPartitionsUnderReplicated: a replica is away or rebuilt, but does not just move"
+  - name: "OttlaPartitionsUnderReplicated: fires for an offline or rebuilding replica, but not for a reassignment"
     interval: 1m
     input_series:
       - {series: 'ottla_partitions_under_replicated{job="ottla", instance="a"}', values: 3x9}
-      - {series: 'ottla_partitions_moving{job="ottla", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_reassigning{job="ottla", instance="a"}', values: 2x9}
       - {series: 'ottla_partitions_rebuilding{job="ottla", instance="a"}', values: 0x9}
       - {series: 'ottla_partitions_under_replicated{job="ottla-rebuilt", instance="a"}', values: 2x9}
-      - {series: 'ottla_partitions_moving{job="ottla-rebuilt", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_reassigning{job="ottla-rebuilt", instance="a"}', values: 2x9}
       - {series: 'ottla_partitions_rebuilding{job="ottla-rebuilt", instance="a"}', values: 2x9}
       - {series: 'ottla_partitions_under_replicated{job="ottla-other", instance="a"}', values: 2x9}
-      - {series: 'ottla_partitions_moving{job="ottla-other", instance="a"}', values: 2x9}
+      - {series: 'ottla_partitions_reassigning{job="ottla-other", instance="a"}', values: 2x9}
       - {series: 'ottla_partitions_rebuilding{job="ottla-other", instance="a"}', values: 0x9}
     promql_expr_test:
       - expr: &firing group by (job) (ALERTS{alertname="OttlaPartitionsUnderReplicated", alertstate="firing"})
@@ -119,7 +120,7 @@ tests:
           - {labels: '{job="ottla"}', value: 1}
           - {labels: '{job="ottla-rebuilt"}', value: 1}
 
-  - name: "OttlaTooFewReplicas: refusals go on; a burst and other errors do not count"
+  - name: "OttlaTooFewReplicas: fires for sustained rejections, but not for a burst or for other errors"
     interval: 1m
     input_series:
       - {series: 'ottla_kafka_request_errors_total{job="ottla", instance="a", error="NOT_ENOUGH_REPLICAS"}', values: 0+5x20}
@@ -134,13 +135,13 @@ tests:
         exp_samples:
           - {labels: '{job="ottla"}', value: 1}
 
-  - name: "OttlaMoveTakesLong: six hours, but not five"
+  - name: "OttlaReassignmentSlow: fires after six hours, but not after five"
     interval: 1m
     input_series:
-      - {series: 'ottla_partitions_moving{job="ottla", instance="a"}', values: 1x400}
-      - {series: 'ottla_partitions_moving{job="ottla-other", instance="a"}', values: 8x300 0x100}
+      - {series: 'ottla_partitions_reassigning{job="ottla", instance="a"}', values: 1x400}
+      - {series: 'ottla_partitions_reassigning{job="ottla-other", instance="a"}', values: 8x300 0x100}
     promql_expr_test:
-      - expr: &firing group by (job) (ALERTS{alertname="OttlaMoveTakesLong", alertstate="firing"})
+      - expr: &firing group by (job) (ALERTS{alertname="OttlaReassignmentSlow", alertstate="firing"})
         eval_time: 5h
         exp_samples: []
       - expr: *firing
@@ -148,7 +149,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla"}', value: 1}
 
-  - name: "OttlaClusterIdsDiffer: a broker comes back with another id; two jobs may differ"
+  - name: "OttlaClusterIdsDiffer: fires if a broker returns with a different id, but not for separate jobs"
     interval: 1m
     input_series:
       - {series: 'ottla_broker_info{job="ottla", instance="a", cluster_id="x"}', values: 1x5 stale}
@@ -166,7 +167,7 @@ tests:
         eval_time: 70m
         exp_samples: []
 
-  - name: "OttlaBrokerRestarts: four starts, but not three, nor those of another product"
+  - name: "OttlaBrokerRestarts: fires for four restarts, but not for three, or for another product"
     interval: 1m
     input_series:
       - {series: 'process_start_time_seconds{job="ottla", instance="a"}', values: 1 2 3 4 5x9}
@@ -183,7 +184,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaPartitionsOffline: a replica stays offline"
+  - name: "OttlaPartitionsOffline: fires if a replica stays offline"
     interval: 1m
     input_series:
       - {series: 'ottla_partitions_offline{job="ottla", instance="a"}', values: 1x60}
@@ -197,7 +198,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaDiskLow: 14% are free, but not 16%"
+  - name: "OttlaDiskLow: fires at 14% free, but not at 16%"
     interval: 1m
     input_series:
       - {series: 'ottla_disk_free_bytes{job="ottla", instance="a"}', values: 14x60}
@@ -213,7 +214,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaDiskFull: only the reserve is left, or writes are refused"
+  - name: "OttlaDiskFull: fires if only the reserve is left, or if writes are rejected"
     interval: 30s
     input_series:
       - {series: 'ottla_disk_free_bytes{job="ottla", instance="a"}', values: 16000000x9}
@@ -231,7 +232,7 @@ tests:
           - {labels: '{job="ottla", instance="a"}', value: 1}
           - {labels: '{job="ottla", instance="c"}', value: 1}
 
-  - name: "OttlaDiskSlow: two syncs in a hundred are slow, but not one in two hundred"
+  - name: "OttlaDiskSlow: fires if 2% of fsyncs are slow, but not 0.5%"
     interval: 1m
     input_series:
       - {series: 'ottla_log_flush_duration_seconds_bucket{job="ottla", instance="a", le="0.5"}', values: 0+196x30}
@@ -249,7 +250,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaDamageFound: by a running broker or by a start, until that is an hour ago; a start alone is nothing"
+  - name: "OttlaCorruptionDetected: fires for an hour after detection at runtime or startup, but not for a restart alone"
     interval: 1m
     input_series:
       - {series: 'ottla_log_corrupt_ranges_total{job="ottla", instance="a"}', values: 0x4 1x90}
@@ -265,7 +266,7 @@ tests:
       - {series: 'ottla_log_rewritten_entries_total{job="ottla", instance="d"}', values: 0x95}
       - {series: 'process_start_time_seconds{job="ottla", instance="d"}', values: 1x4 2x90}
     promql_expr_test:
-      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDamageFound", alertstate="firing"})
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaCorruptionDetected", alertstate="firing"})
         eval_time: 3m
         exp_samples: []
       - expr: *firing
@@ -278,13 +279,13 @@ tests:
         eval_time: 70m
         exp_samples: []
 
-  - name: "OttlaDamageNotMended: damage stays, and is not mended in a minute"
+  - name: "OttlaCorruptionNotRepaired: fires if corruption persists, but not if it is repaired within a minute"
     interval: 1m
     input_series:
-      - {series: 'ottla_log_damaged_ranges{job="ottla", instance="a"}', values: 1x9}
-      - {series: 'ottla_log_damaged_ranges{job="ottla", instance="b"}', values: 0 1 0x7}
+      - {series: 'ottla_log_unrepaired_ranges{job="ottla", instance="a"}', values: 1x9}
+      - {series: 'ottla_log_unrepaired_ranges{job="ottla", instance="b"}', values: 0 1 0x7}
     promql_expr_test:
-      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaDamageNotMended", alertstate="firing"})
+      - expr: &firing group by (job, instance) (ALERTS{alertname="OttlaCorruptionNotRepaired", alertstate="firing"})
         eval_time: 1m
         exp_samples: []
       - expr: *firing
@@ -292,7 +293,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaCompactionBlocked: a log stays blocked"
+  - name: "OttlaCompactionBlocked: fires if a log stays blocked"
     interval: 1m
     input_series:
       - {series: 'ottla_compaction_blocked{job="ottla", instance="a"}', values: 1x60}
@@ -306,7 +307,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaConnectionsRefused: refusals go on; a burst does not count"
+  - name: "OttlaConnectionsRefused: fires for sustained refusals, but not for a burst"
     interval: 1m
     input_series:
       - {series: 'ottla_kafka_connections_refused_total{job="ottla", instance="a"}', values: 0+5x20}
@@ -320,7 +321,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaGroupStuck: records wait; not for a group that reads, nor one behind a marker"
+  - name: "OttlaGroupStuck: fires for a stalled group, but not for an active one, or for the lag of one marker"
     interval: 1m
     input_series:
       - {series: 'ottla_group_lag_max_records{job="ottla", instance="a", group="g", topic="t"}', values: 2x20}
@@ -338,7 +339,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", group="g", topic="t"}', value: 1}
 
-  - name: "OttlaGroupFarBehind: eleven minutes behind, but not nine, nor stuck"
+  - name: "OttlaGroupFarBehind: fires for eleven minutes of lag, but not for nine, or for a stuck group"
     interval: 1m
     input_series:
       - {series: 'ottla_group_lag_records{job="ottla", instance="a", group="g", topic="t"}', values: 1100x40}
@@ -356,7 +357,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", group="g", topic="t"}', value: 1}
 
-  - name: "OttlaTransactionHangs: beyond the longest timeout"
+  - name: "OttlaTransactionHangs: fires above the maximum transaction timeout"
     interval: 1m
     input_series:
       - {series: 'ottla_last_stable_held_max_seconds{job="ottla", instance="a"}', values: 901x60}
@@ -370,7 +371,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaTransactionUnfinished: beyond the longest timeout"
+  - name: "OttlaTransactionUnfinished: fires above the maximum transaction timeout"
     interval: 1m
     input_series:
       - {series: 'ottla_transactions_oldest_age_seconds{job="ottla", instance="a"}', values: 901x60}
@@ -384,7 +385,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaCertificateExpires: in 13 days, but not in 15, nor without a certificate"
+  - name: "OttlaCertificateExpires: fires 13 days before expiry, but not 15, or without a certificate"
     interval: 1m
     input_series:
       - {series: 'ottla_security_certificate_expiry_timestamp_seconds{job="ottla", instance="a"}', values: 1123200x60}
@@ -399,7 +400,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaSecretsUnusable: files stay unusable"
+  - name: "OttlaSecretsUnusable: fires if files stay unusable"
     interval: 1m
     input_series:
       - {series: 'ottla_security_files_unusable{job="ottla", instance="a"}', values: 1x60}
@@ -413,7 +414,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaIssuerUnreachable: fetches go on failing"
+  - name: "OttlaIssuerUnreachable: fires if fetches keep failing"
     interval: 1m
     input_series:
       - {series: 'ottla_security_keys_unreachable{job="ottla", instance="a"}', values: 1x60}
@@ -427,7 +428,7 @@ tests:
         exp_samples:
           - {labels: '{job="ottla", instance="a"}', value: 1}
 
-  - name: "OttlaAuditLinesDropped: lines are dropped now, not long ago"
+  - name: "OttlaAuditLinesDropped: fires for recent drops, but not for old ones"
     interval: 1m
     input_series:
       - {series: 'ottla_audit_dropped_total{job="ottla", instance="a"}', values: 0x4 3x30}

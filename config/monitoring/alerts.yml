@@ -1,97 +1,98 @@
-# Alerts for Ottla. Each cluster is one job, with "ottla" in its name: see docs/guides/monitoring.md.
+# Alerting rules for Ottla 0.2.0 or later. Use one job per cluster, with "ottla" in its name.
+# See docs/guides/monitoring.md.
 #
-# critical: clients fail now, or records are at stake. warning: clients are served, and something needs a hand.
-# Where a rule has a range and a `for`, the `for` is the longer one, so that a single event raises no alarm.
+# critical: clients are failing, or data is at risk. warning: clients are served, but something needs attention.
+# If a rule has both a range and a `for`, the `for` is longer, so that a single event does not fire the alert.
 groups:
   - name: ottla-cluster
     rules:
       - alert: OttlaClusterDown
-        # Brokers that push, and pods that are gone, have no `up`: their earlier metrics stand in for it.
+        # Brokers that push metrics and deleted pods have no `up` series, so their earlier metrics are used instead.
         expr: |
           (group by (job) (up{job=~".*ottla.*"}) or group by (job) (last_over_time(ottla_build_info[1h])))
           unless group by (job) (ottla_build_info)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No broker of {{ $labels.job }} reports"
-          description: All brokers are down, or their metrics do not reach Prometheus. Other alerts cannot fire meanwhile.
-          action: Run `ottla cluster status`. If it answers, mend the way of the metrics. If not, start the brokers with their data.
+          summary: "No broker of {{ $labels.job }} is reporting metrics"
+          description: All brokers are down, or their metrics are not reaching Prometheus. Other alerts cannot fire in this state.
+          action: Run `ottla cluster status`. If the cluster responds, fix metrics collection. If not, start the brokers with their existing data.
 
       - alert: OttlaBrokerDown
         expr: up{job=~".*ottla.*"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not answer"
-          description: The broker has ended, hangs or waits for its cluster, or its admin port refuses Prometheus.
-          action: Read its log and its exit code, and start it. If it runs, Prometheus's page of targets has the error.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot be scraped"
+          description: The broker has exited, is hung or is waiting for its cluster, or its admin port rejects Prometheus.
+          action: Check the broker's log and exit code, and restart it. If it is running, see the error on the Prometheus targets page.
 
-      - alert: OttlaBrokerNotHeard
-        expr: count by (job, broker) (ottla_cluster_peer_heard == 0)
+      - alert: OttlaBrokerUnreachable
+        expr: count by (job, broker) (ottla_cluster_peer_reachable == 0)
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Broker {{ $labels.broker }} of {{ $labels.job }} is not heard by {{ $value }} of the others"
-          description: It is down, or the network between the brokers is cut. A broker that is cut off reports all others.
-          action: Start it, or open the way to its `cluster.listen`. If it is gone for good, `ottla cluster drain` and `remove` it.
+          summary: "Broker {{ $labels.broker }} of {{ $labels.job }} is unreachable from {{ $value }} other brokers"
+          description: The broker is down, or there is a network partition. An isolated broker reports all other brokers as unreachable.
+          action: Start the broker, or restore connectivity to its `cluster.listen` address. If it is permanently lost, run `ottla cluster drain` and then `ottla cluster remove`.
 
       - alert: OttlaNoController
         expr: max by (job) (ottla_cluster_controller) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The metadata of {{ $labels.job }} has no leader"
-          description: Most of its voters are away, unless its leader just does not report. No topic can be changed, and a broker that restarts waits.
-          action: Start the missing brokers with their data, and never empty their disks. If those are lost, see `ottla cluster unsafe-recover --help`.
+          summary: "{{ $labels.job }} has no active controller"
+          description: A majority of the controller voters are offline, or the controller leader is not reporting metrics. Topics cannot be changed, and restarted brokers wait.
+          action: Start the missing brokers with their existing data, and never wipe their disks. If the disks are lost, see `ottla cluster unsafe-recover --help`.
 
       - alert: OttlaPartitionsLeaderless
-        # The least of all brokers: one that is cut off knows no leader, while the others serve everything.
+        # Use the minimum: an isolated broker sees no leaders, even though the other brokers serve all partitions.
         expr: min by (job) (ottla_cluster_partitions_leaderless) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} have no leader"
-          description: Most of their replicas are away or offline. They are neither written nor read.
-          action: Run `ottla cluster status`, which names them and their brokers. Bring those back.
+          description: A majority of their replicas are unreachable or offline. Clients cannot produce to or consume from these partitions.
+          action: Run `ottla cluster status` to list the partitions and their brokers, and bring those brokers back online.
 
       - alert: OttlaPartitionsUnderReplicated
-        # A partition that moves lacks its new replica, but still has the old one, unless that was lost.
+        # During a reassignment the old replica still exists, so the partition counts only if that replica was lost.
         expr: |
           sum by (job) (
-            clamp_min(ottla_partitions_under_replicated - ottla_partitions_moving, 0) + ottla_partitions_rebuilding
+            clamp_min(ottla_partitions_under_replicated - ottla_partitions_reassigning, 0) + ottla_partitions_rebuilding
           ) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.job }} lack a replica"
-          description: A replica is away, behind, or being filled on a new disk. These partitions are served, and may not bear another loss.
-          action: Run `ottla cluster status`, which names the broker. Restart no other one until it has caught up.
+          summary: "{{ $value }} partitions of {{ $labels.job }} are under-replicated"
+          description: A replica is offline, lagging, or being rebuilt on a new disk. The partitions are available, but may not survive another failure.
+          action: Run `ottla cluster status` to identify the broker. Do not restart any other broker until it has caught up.
 
       - alert: OttlaTooFewReplicas
         expr: sum by (job) (rate(ottla_kafka_request_errors_total{error=~"NOT_ENOUGH_REPLICAS.*"}[2m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} refuses writes for lack of replicas"
-          description: A topic has fewer replicas there than its `min.insync.replicas`, and producers with acks=all fail.
-          action: Bring the missing broker back, or lower that config. A majority is needed for each write anyway.
+          summary: "{{ $labels.job }} is rejecting writes because too few replicas are available"
+          description: A topic has fewer available replicas than its `min.insync.replicas`, so producers with acks=all fail.
+          action: Bring the missing broker back online, or lower `min.insync.replicas`. Every write needs a majority of replicas regardless of that setting.
 
-      - alert: OttlaMoveTakesLong
-        expr: sum by (job) (ottla_partitions_moving) > 0
+      - alert: OttlaReassignmentSlow
+        expr: sum by (job) (ottla_partitions_reassigning) > 0
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "Replicas of {{ $labels.job }} have been moving for six hours"
-          description: A move waits for a broker that is away, or there is much to copy, as for a broker with a new disk.
-          action: Run `ottla cluster status`. Start the target, cancel the move, or raise `cluster.move_bytes_per_second`.
+          summary: "Reassignments in {{ $labels.job }} have been running for six hours"
+          description: A reassignment is waiting for an offline broker, or has a lot of data to copy, for example to a broker with a new disk.
+          action: Run `ottla cluster status`. Start the target broker, cancel the reassignment, or raise `cluster.move_bytes_per_second`.
 
       - alert: OttlaClusterIdsDiffer
         expr: count by (job) (group by (job, cluster_id) (last_over_time(ottla_broker_info[1h]))) > 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has shown {{ $value }} cluster ids within an hour"
-          description: A broker has found its data directory empty and founded a new cluster, or one job has two clusters.
-          action: Look at `ottla_broker_info`. Stop that broker and mount its volume, or give each cluster a job of its own.
+          summary: "{{ $labels.job }} has reported {{ $value }} cluster ids within an hour"
+          description: A broker started with an empty data directory and bootstrapped a new cluster, or one job scrapes two clusters.
+          action: Query `ottla_broker_info` to identify the broker. Stop it and mount its volume, or give each cluster its own job.
 
   - name: ottla-broker
     rules:
@@ -99,18 +100,18 @@ groups:
         expr: changes(process_start_time_seconds[1h]) > 3 and on (job, instance) last_over_time(ottla_build_info[1h])
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has started {{ $value }} times within an hour"
-          description: It ends again and again, and is back too soon to count as down.
-          action: Read the end of each run in its log. A run without last words was killed, mostly for lack of memory.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has restarted {{ $value }} times within an hour"
+          description: The broker exits repeatedly, and restarts too quickly to be reported as down.
+          action: Check the end of each run in the broker's log. If a run ends without a message, the process was killed, usually because it ran out of memory.
 
       - alert: OttlaPartitionsOffline
         expr: ottla_partitions_offline > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not serve {{ $value }} of its replicas"
-          description: Their logs cannot be opened or written. Other replicas serve these partitions, if there are any.
-          action: Search its log for `a partition is offline`, which gives the reason and the command.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has {{ $value }} offline replicas"
+          description: The broker cannot open or write their logs. Other replicas, if there are any, serve these partitions.
+          action: Search the broker's log for `a partition is offline`. The message gives the reason and the command to run.
 
       - alert: OttlaDiskLow
         expr: ottla_disk_free_bytes / ottla_disk_size_bytes < 0.15
@@ -118,11 +119,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} of {{ $labels.job }} has {{ $value | humanizePercentage }} free"
-          description: Writes are refused when it is full. By default retention keeps seven days, whatever their size.
+          description: The broker rejects writes when the disk is full. By default, retention keeps seven days of data regardless of size.
           action: Set `retention.bytes` or a shorter `retention.ms` on large topics, enlarge the disk, or add a broker.
 
       - alert: OttlaDiskFull
-        # What the broker keeps for itself, or refusals: a large batch needs more than that.
+        # Only the broker's reserve is left, or writes are rejected: a large batch can fail with more space free.
         expr: |
           ottla_disk_free_bytes <= clamp_max(ottla_disk_size_bytes / 32, 16 * 1024 * 1024)
           or rate(ottla_log_storage_full_total[1m]) > 0
@@ -130,20 +131,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} of {{ $labels.job }} is full"
-          description: Producers get KAFKA_STORAGE_ERROR from it. Reads and retention go on.
-          action: Make room, or shorten the retention of a large topic. Writes go on by themselves. Remove no file of the broker.
+          description: The broker returns KAFKA_STORAGE_ERROR to producers. Reads and retention continue.
+          action: Free disk space, or shorten the retention of a large topic. Writes resume automatically. Do not delete any of the broker's files.
 
       - alert: OttlaDiskSlow
         expr: histogram_quantile(0.99, rate(ottla_log_flush_duration_seconds_bucket[5m])) > 0.5
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Syncs of {{ $labels.instance }} of {{ $labels.job }} take up to {{ $value | humanizeDuration }}"
-          description: One sync in a hundred takes more than half a second, and producers wait for syncs.
-          action: Look at the device's load and limits with `iostat -x`, and at the kernel's log. `ottla bench disk` measures it.
+          summary: "The p99 fsync latency of {{ $labels.instance }} of {{ $labels.job }} is {{ $value | humanizeDuration }}"
+          description: More than 1% of fsyncs take longer than half a second, and producers wait for fsyncs.
+          action: Check the load and limits of the device with `iostat -x`, and check the kernel log. Measure the disk with `ottla bench disk`.
 
-      - alert: OttlaDamageFound
-        # The counters begin anew at a start, which itself finds damage: `increase` would miss that.
+      - alert: OttlaCorruptionDetected
+        # `increase` would miss corruption that is detected during startup, because a restart resets the counters.
         expr: |
           (ottla_log_corrupt_ranges_total + ottla_log_rewritten_entries_total > 0)
           and (
@@ -152,50 +153,50 @@ groups:
           )
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has found damage on its disk"
-          description: Stored bytes have changed. They are never served, and other replicas mend them.
-          action: Once is chance. If it happens again, replace the disk.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has detected corruption on its disk"
+          description: Stored data is corrupt. The broker never serves corrupt data, and repairs it from other replicas.
+          action: A single occurrence can be a random error. If it happens again, replace the disk.
 
-      - alert: OttlaDamageNotMended
-        expr: ottla_log_damaged_ranges > 0
+      - alert: OttlaCorruptionNotRepaired
+        expr: ottla_log_unrepaired_ranges > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has {{ $value }} damaged ranges that no replica mends"
-          description: Consumers that come to such a range on this broker get CORRUPT_MESSAGE.
-          action: Bring the other replicas back. If the partition has none, stop the broker and run `ottla repair`.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has {{ $value }} corrupt ranges that no replica has repaired"
+          description: Consumers that reach a corrupt range on this broker get CORRUPT_MESSAGE.
+          action: Bring the other replicas back online. If the partition has no other replica, stop the broker and run `ottla repair`.
 
       - alert: OttlaCompactionBlocked
         expr: ottla_compaction_blocked > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot clean {{ $value }} logs"
-          description: Their cleaning waits for room on the disk or for a repair, and they grow meanwhile.
-          action: Run `ottla topic describe`, which says what each partition waits for.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot compact {{ $value }} logs"
+          description: Compaction is waiting for disk space or for a repair, and the logs keep growing.
+          action: Run `ottla topic describe` to see what each partition is waiting for.
 
       - alert: OttlaConnectionsRefused
         expr: rate(ottla_kafka_connections_refused_total[2m]) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} turns clients away"
-          description: It has `limits.connections` open, or no file descriptor left.
-          action: Find the client that leaks connections with `ss -tn`, or raise that key and the limit of open files.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is refusing client connections"
+          description: The broker has reached `limits.connections`, or has run out of file descriptors.
+          action: Use `ss -tn` to find the client that leaks connections, or raise `limits.connections` and the open file limit.
 
   - name: ottla-clients
     rules:
       - alert: OttlaGroupStuck
-        # A transaction's marker takes an offset, so a group that has read everything may be one behind.
+        # A transaction marker occupies an offset, so a group that has read everything can have a lag of one.
         expr: |
           max by (job, group, topic) (ottla_group_lag_max_records) > 1
           and max by (job, group, topic) (changes(ottla_group_committed_records[5m])) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.group }} of {{ $labels.job }} does not read {{ $labels.topic }}"
-          description: Records wait, and its committed offsets stand still. Its consumers are gone, or fail at one record.
-          action: Run `ottla group describe`, and read the consumers' logs. If the group is given up, `ottla group delete` it.
+          summary: "Group {{ $labels.group }} of {{ $labels.job }} has stopped consuming {{ $labels.topic }}"
+          description: The group has lag, and its committed offsets are not advancing. Its consumers have stopped, or keep failing on one record.
+          action: Run `ottla group describe`, and check the consumers' logs. If the group is no longer used, remove it with `ottla group delete`.
 
       - alert: OttlaGroupFarBehind
         expr: |
@@ -205,27 +206,27 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} of {{ $labels.job }} is {{ $value | humanize }} records behind in {{ $labels.topic }}"
-          description: It reads, but more records wait than it has read in ten minutes. Retention does not wait for it.
-          action: Run `ottla group lag`. Add consumers, up to one for each partition, or make them faster.
+          description: The group is consuming, but its lag exceeds what it consumed in the last ten minutes. Retention may delete records before the group reads them.
+          action: Run `ottla group lag`. Add consumers, up to one per partition, or make them faster.
 
       - alert: OttlaTransactionHangs
-        # 900 is the default of transactions.timeout_max_ms, here and in the next rule.
+        # 900 seconds, here and in the next rule, is the default of transactions.timeout_max_ms.
         expr: ottla_last_stable_held_max_seconds > 900
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A transaction has held consumers of {{ $labels.job }} back for {{ $value | humanizeDuration }}"
-          description: It is open for longer than any timeout allows, and read_committed consumers stop before it.
-          action: Run `ottla txn list --hanging`, then `ottla txn abort --hanging TOPIC`. If none hangs, its coordinator has no leader or cannot end it.
+          summary: "A transaction has blocked consumers of {{ $labels.job }} for {{ $value | humanizeDuration }}"
+          description: The transaction has been open for longer than the maximum timeout, and read_committed consumers cannot read past it.
+          action: Run `ottla txn list --hanging`, then `ottla txn abort --hanging TOPIC`. If no transaction is hanging, the coordinator has no leader or cannot complete the transaction.
 
       - alert: OttlaTransactionUnfinished
         expr: ottla_transactions_oldest_age_seconds > 900
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot end a transaction"
-          description: One of its partitions takes no marker, for lack of a leader or of room. Its producer cannot go on.
-          action: Run `ottla txn list --state PrepareCommit,PrepareAbort` and `ottla cluster status`, and bring that partition back.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot complete a transaction"
+          description: The coordinator cannot write a marker to a partition that has no leader or no disk space. The producer is blocked.
+          action: Run `ottla txn list --state PrepareCommit,PrepareAbort` and `ottla cluster status`, and bring the partition back online.
 
   - name: ottla-security
     rules:
@@ -234,32 +235,32 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} of {{ $labels.job }} has less than two weeks left"
-          description: Once it has expired, clients and the other brokers refuse this one.
-          action: Replace its files, as `ottla cluster certs` does. The broker takes them up without a restart.
+          summary: "The certificate of {{ $labels.instance }} of {{ $labels.job }} expires in less than two weeks"
+          description: Once the certificate has expired, clients and other brokers reject this broker.
+          action: Replace the certificate files, for example with `ottla cluster certs`. The broker reloads them without a restart.
 
       - alert: OttlaSecretsUnusable
         expr: ottla_security_files_unusable > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot use a certificate, secret or key"
-          description: Its files have changed and are no good. The last good ones stay in use, but the next start will fail.
-          action: Search its log for `changed files cannot be used`, which names the key and the reason.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot load a certificate, secret or key"
+          description: The files have changed and are invalid. The last valid version stays in use, but the next start will fail.
+          action: Search the broker's log for `failed to reload changed files`. The message gives the config key and the reason.
 
       - alert: OttlaIssuerUnreachable
         expr: ottla_security_keys_unreachable > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot fetch the keys of tokens"
-          description: The last keys stay in use. Tokens that are signed with a newer one are refused.
-          action: Search its log for `oauth.jwks cannot be fetched`, and try that URL from its machine.
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot fetch the OAuth signing keys"
+          description: The previous keys stay in use. Tokens signed with a newer key are rejected.
+          action: Search the broker's log for `failed to fetch oauth.jwks`, and test that URL from the broker's host.
 
       - alert: OttlaAuditLinesDropped
         expr: increase(ottla_audit_dropped_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "The audit log of {{ $labels.instance }} of {{ $labels.job }} has a gap"
-          description: Lines came faster than they could be written, and some were dropped.
-          action: See that its file or topic takes writes, and look in it for a client that is refused again and again.
+          description: Audit lines were generated faster than they could be written, and some were dropped.
+          action: Check that the audit file or topic accepts writes, and search it for a client that is rejected repeatedly.

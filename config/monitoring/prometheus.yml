@@ -1,6 +1,6 @@
-# A Prometheus that watches one cluster of Ottla. docs/guides/monitoring.md tells how to set it up.
+# Prometheus configuration for one Ottla cluster. See docs/guides/monitoring.md for setup instructions.
 global:
-  # The alerts need 30s or less.
+  # The alerts require intervals of 30s or less.
   scrape_interval: 15s
   evaluation_interval: 15s
 
@@ -8,10 +8,10 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  # One job for each cluster, with "ottla" in its name: ottla-orders, ottla-logs. Alerts and board go by it.
+  # Use one job per cluster, with "ottla" in its name (ottla-orders, ottla-logs). The alerts and dashboard rely on it.
   - job_name: ottla
     static_configs:
-      # The admin.listen of each broker. These are the ones of config/cluster/.
+      # The admin.listen address of each broker. These match the sample cluster in config/cluster/.
       - targets: ["127.0.0.1:9644", "127.0.0.1:9645", "127.0.0.1:9646"]
     # With admin.token:
     # authorization:

@@ -89,7 +89,7 @@ def strict_topic(cluster: Watched) -> Iterator[Meanwhile]:
     cluster.create("strict", 1, 3, min_insync_replicas="3")
     with killed(cluster, cluster.others(cluster.view("strict").parts[0].leader)[0]):
         # A write that comes before the leader misses that broker waits for it.
-        cluster.wait_series(f'ottla_cluster_peer_heard{{job="{cluster.job}"}} == 0', 2)
+        cluster.wait_series(f'ottla_cluster_peer_reachable{{job="{cluster.job}"}} == 0', 2)
         yield lambda: cluster.offer("strict", SMALL_BATCH)
 
 

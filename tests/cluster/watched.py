@@ -29,8 +29,8 @@ PATIENCE_SECONDS = 90.0
 STALLED_SCRAPES = 2
 OF_AN_OUTAGE = {
     f"Ottla{name}"
-    for name in ("ClusterDown", "BrokerDown", "BrokerNotHeard", "NoController", "PartitionsLeaderless")
-    + ("PartitionsUnderReplicated", "MoveTakesLong")
+    for name in ("ClusterDown", "BrokerDown", "BrokerUnreachable", "NoController", "PartitionsLeaderless")
+    + ("PartitionsUnderReplicated", "ReassignmentSlow")
 }
 LARGE_BATCH = batch_of([bytes(250_000)], int(time.time() * 1000))
 
