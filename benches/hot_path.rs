@@ -10,9 +10,9 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use ottla::ids::{LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term, TopicId};
 use ottla::log::disk::Disk;
 use ottla::log::disk::mmap::{MmapDisk, MmapOptions};
-use ottla::log::entry::{Body, NewEntry};
+use ottla::log::entry::{EntryBody, NewEntry};
 use ottla::log::journal::Journal;
-use ottla::log::{Log, LogConfig, OpenAfter};
+use ottla::log::{Log, LogConfig, PreviousShutdown};
 use ottla::protocol::compression::Compression;
 use ottla::protocol::frame::{decode_body, encode_request};
 use ottla::protocol::header::RequestHeader;
@@ -101,7 +101,7 @@ impl Bench {
             Arc::new(MmapDisk::open(directory.path().to_path_buf(), MmapOptions::default()).expect("a disk"));
         let journal = Journal::create(Arc::clone(&disk)).expect("a journal");
         let config = LogConfig { segment_bytes: 64 << 20, ..LogConfig::default() };
-        let (log, _) = Log::open(disk, journal, PARTITION, config, OpenAfter { clean: true }).expect("a log");
+        let (log, _) = Log::open(disk, journal, PARTITION, config, PreviousShutdown { clean: true }).expect("a log");
         Self { log, next: 0, written: 0, _directory: directory }
     }
 
@@ -110,7 +110,7 @@ impl Bench {
             *self = Self::new();
         }
         let id = LogId { term: Term(1), index: RaftIndex(self.next) };
-        self.log.append(&[NewEntry { id, body: Body::Records(batch.clone()) }]).expect("the disk works");
+        self.log.append(&[NewEntry { id, body: EntryBody::Records(batch.clone()) }]).expect("the disk works");
         self.next += 1;
         self.written += u64::try_from(batch.len()).expect("fits");
     }

@@ -201,7 +201,7 @@ mod tests {
         }
     }
 
-    async fn ask(address: SocketAddr, path: &str) -> String {
+    async fn http_get(address: SocketAddr, path: &str) -> String {
         let mut stream = TcpStream::connect(address).await.expect("the admin port accepts connections");
         let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.expect("the request is sent");
@@ -222,15 +222,15 @@ mod tests {
             let _ = stopped.await;
         });
         let asked = async {
-            assert!(ask(address, "/healthz").await.ends_with("\r\n\r\nok\n"));
-            let answer = ask(address, "/readyz").await;
+            assert!(http_get(address, "/healthz").await.ends_with("\r\n\r\nok\n"));
+            let answer = http_get(address, "/readyz").await;
             assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
             assert!(answer.ends_with("2 partitions have no leader\n"), "{answer}");
             switch.0.store(true, Relaxed);
-            assert!(ask(address, "/readyz").await.starts_with("HTTP/1.1 200"));
-            let answer = ask(address, "/metrics").await;
+            assert!(http_get(address, "/readyz").await.starts_with("HTTP/1.1 200"));
+            let answer = http_get(address, "/metrics").await;
             assert!(answer.contains(OPENMETRICS) && answer.ends_with("# EOF\n"), "{answer}");
-            assert!(ask(address, "/").await.starts_with("HTTP/1.1 404"));
+            assert!(http_get(address, "/").await.starts_with("HTTP/1.1 404"));
             stop.send(()).expect("the server still listens");
         };
         let (served, ()) = tokio::join!(served, asked);

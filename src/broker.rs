@@ -46,29 +46,29 @@ use crate::ids::BASE64_URL;
 use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
 use crate::machine::controller::{DirectoryId, Endpoints};
-use crate::metrics::{Metrics, Origin};
+use crate::metrics::{Metrics, MetricsOrigin};
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
 use crate::raft::blocking::{DiskStopped, on_disk};
 use crate::raft::{FatalHook, Flusher, Node, Peers};
 use crate::security::Security;
-use crate::server::formation::Formation;
+use crate::server::formation::ClusterFormation;
 use crate::server::{self, Context};
 use crate::sync::Mutex;
 pub(crate) use audit::check as check_audit;
 pub use env::{Env, Tuning};
 pub use error::BrokerError;
-use identity::{DataDir, Founding, IdentityError, LifeState};
+use identity::{DataDir, InitialIdentity, IdentityError, RunState};
 use listeners::Listeners;
 use membership::Membership;
 use partitions::Partitions;
 use partitions::page_cache_topics::PageCacheTopics;
-use partitions::reconcile::{Reconciled, reconcile};
+use partitions::reconcile::{ReconcilerState, reconcile};
 use reassignment::Reassignment;
 use tasks::Tasks;
 
 /// The components of a broker, except for its listeners.
-struct Parts {
+struct BrokerComponents {
     home: Arc<DataDir>,
     security: Arc<Security>,
     membership: Arc<Membership>,
@@ -79,7 +79,7 @@ struct Parts {
 
 /// A running broker.
 pub struct Broker {
-    parts: Parts,
+    parts: BrokerComponents,
     boot_id: String,
     context: Arc<Context>,
     /// The reason for shutting down, set when the cluster removes or replaces this broker.
@@ -89,7 +89,7 @@ pub struct Broker {
     /// The name and bound address of each client listener. Never empty.
     kafka_addresses: Vec<(String, SocketAddr)>,
     admin: Option<health::AdminPort>,
-    port: Option<membership::Port>,
+    port: Option<membership::InterBrokerPort>,
 }
 
 impl Broker {
@@ -108,27 +108,27 @@ impl Broker {
     pub async fn start_tuned(config: Config, env: Env, tuning: Tuning) -> Result<Self, BrokerError> {
         let (stop, stopping) = watch::channel(false);
         let security = Arc::new(Security::open(&config, &env.network, &env.clock).map_err(BrokerError::Security)?);
-        let audit_sink = audit::Sink::open(&config)?;
+        let audit_sink = audit::AuditSink::open(&config)?;
         let listeners = Listeners::bind(&config, &*env.network).await?;
 
         // The client listeners are bound, so from here on only the inter-broker network is needed.
         let env = Env { network: Arc::clone(&security.peer_network), ..env };
         let disk = Arc::clone(&env.disk);
         let stored = on_disk(&env.disk, Lane::Read, move || identity::stored(&disk)).await??;
-        let port = membership::Port::open(&config, &env, stored.as_ref()).await?;
-        let parts = Parts::open(&config, &env, tuning, &listeners, security, port.as_ref(), stored.is_none()).await?;
-        let Parts { home, membership, partitions, security, .. } = &parts;
-        parts.serve_as_elected();
+        let port = membership::InterBrokerPort::open(&config, &env, stored.as_ref()).await?;
+        let parts = BrokerComponents::open(&config, &env, tuning, &listeners, security, port.as_ref(), stored.is_none()).await?;
+        let BrokerComponents { home, membership, partitions, security, .. } = &parts;
+        parts.register_leadership_callback();
 
         if let Some(port) = &port {
             remote_offsets::serve(&partitions.node, &partitions.replicas);
-            membership.meet_all();
+            membership.refresh_peers();
             port.serve_all(membership, &partitions.transactions);
             membership.register(port, &listeners).await?;
         }
 
         let is_enforced = partitions.controller.read(|controller| controller.access().is_enforced);
-        listeners.warn_if_open(&config, port.as_ref().is_some_and(|port| port.is_public), is_enforced);
+        listeners.warn_if_unsecured(&config, port.as_ref().is_some_and(|port| port.is_public), is_enforced);
         let upgrade = upgrade::Upgrader::new(membership, port.as_ref());
         let context = Arc::new(parts.context(&config, &env, &listeners, upgrade));
         partitions.tasks.spawn(Arc::clone(&context.formation).watch(Arc::clone(&partitions.controller)));
@@ -139,12 +139,12 @@ impl Broker {
 
         partitions.replace_lost_replicas(home, &env.boot_id).await?;
         let (expel, expelled) = watch::channel(None);
-        let mut reconciled = Reconciled::new(expel);
+        let mut reconciled = ReconcilerState::new(expel);
         reconcile(partitions, &mut reconciled).await;
         parts.start_tasks(&config, tuning, reconciled, &stopping);
 
         if port.is_some() {
-            health::hear_of_leaders(&partitions.node, &partitions.controller).await;
+            health::wait_for_leaders(&partitions.node, &partitions.controller).await;
         }
         listeners.open()?;
         let admin = health::start_admin(&config, &env.clock, security, partitions, stopping.clone()).await?;
@@ -216,7 +216,7 @@ impl Broker {
         // Drain the audit queue before transferring leaderships, because the audit topic may have no other replica.
         audit::drain(&self.parts.security).await;
         if let Some(reassignment) = &self.parts.reassignment {
-            reassignment.hand_everything_over().await;
+            reassignment.transfer_all_leaderships().await;
         }
 
         self.stop.send_replace(true);
@@ -232,20 +232,20 @@ impl Broker {
     }
 }
 
-impl Parts {
+impl BrokerComponents {
     async fn open(
         config: &Config,
         env: &Env,
         tuning: Tuning,
         listeners: &Listeners,
         security: Arc<Security>,
-        port: Option<&membership::Port>,
+        port: Option<&membership::InterBrokerPort>,
         is_new: bool,
     ) -> Result<Self, BrokerError> {
         let mut random = StdRng::seed_from_u64(env.seed);
-        let ids = (kafka_id(&mut random), kafka_id(&mut random));
+        let ids = (random_kafka_id(&mut random), random_kafka_id(&mut random));
         let endpoints = endpoints(config, listeners, port);
-        let may_found = |level| listeners.may_found(config, port.is_some_and(|port| port.is_public), level);
+        let may_found = |level| listeners.check_can_bootstrap(config, port.is_some_and(|port| port.is_public), level);
         let (founding, known) = bootstrap::find_cluster(env, port, is_new, ids, &endpoints, may_found).await?;
 
         let (home, journal, page_cache_topics) = open_data_dir(config, env, founding).await?;
@@ -299,23 +299,23 @@ impl Parts {
     }
 
     /// Registers a callback that runs whenever a local replica starts or stops serving as leader.
-    fn serve_as_elected(&self) {
+    fn register_leadership_callback(&self) {
         // `Partitions` owns the node, so the callback uses weak references to avoid a cycle.
         let partitions = Arc::downgrade(&self.partitions);
         let reassignment = self.reassignment.as_ref().map(Arc::downgrade).unwrap_or_default();
         self.partitions.node.on_serving(Box::new(move |id, term| {
-            let Some(partitions) = partitions.upgrade().filter(|partitions| partitions.serves(id, term)) else {
+            let Some(partitions) = partitions.upgrade().filter(|partitions| partitions.set_serving_term(id, term)) else {
                 return;
             };
             if let Some(reassignment) = reassignment.upgrade().filter(|_| term.is_some()) {
-                reassignment.leads(id);
+                reassignment.on_elected(id);
             }
             partitions.controller.served();
         }));
     }
 
     /// Spawns the background tasks, which run until `stopping` becomes true.
-    fn start_tasks(&self, config: &Config, tuning: Tuning, reconciled: Reconciled, stopping: &watch::Receiver<bool>) {
+    fn start_tasks(&self, config: &Config, tuning: Tuning, reconciled: ReconcilerState, stopping: &watch::Receiver<bool>) {
         let Self { membership, partitions, reassignment, .. } = self;
         let Partitions { tasks, disk, controller, replicas, metrics, .. } = &**partitions;
         let idle = Duration::from_secs(config.limits.producer_idle_seconds.into());
@@ -339,14 +339,14 @@ impl Parts {
         tasks.spawn(partitions::online_repair::run(repair, controller, replicas, stopping.clone()));
         tasks.spawn(scrub.run(stopping.clone()));
 
-        tasks.spawn(wal::keep_tidy(Arc::clone(&partitions.flusher), stopping.clone()));
+        tasks.spawn(wal::run_cleanup(Arc::clone(&partitions.flusher), stopping.clone()));
         tasks.spawn(set_aside::run(Arc::clone(disk), Arc::clone(&partitions.clock), config.broker.set_aside_seconds));
         let (data_dir, flusher) = (config.broker.data_dir.clone(), Arc::clone(&partitions.flusher));
         tasks.spawn(data_dir_watch::run(data_dir, Arc::clone(disk), flusher, stopping.clone()));
 
         if let Some(reassignment) = reassignment {
             let (this, meets) = (Arc::clone(reassignment), Arc::clone(membership));
-            tasks.spawn(reassignment::group_members::run(this, move || meets.meet_all(), stopping.clone()));
+            tasks.spawn(reassignment::group_members::run(this, move || meets.refresh_peers(), stopping.clone()));
             tasks.spawn(reassignment::full_disk::run(Arc::clone(reassignment), Arc::clone(disk)));
             tasks.spawn(partitions::unclean_recovery::run(Arc::clone(partitions), stopping.clone()));
         }
@@ -380,7 +380,7 @@ impl Parts {
                 partitions: config.topics.partitions,
                 replication_factor: config.topics.replication_factor,
             },
-            formation: Formation::new(config, self.home.last_life.is_none()),
+            formation: ClusterFormation::new(config, self.home.last_life.is_none()),
             throttle: server::throttle::Throttle::default(),
             broker_configs: server::configs::broker_configs(config, &endpoints.kafka_host, advertised_port),
             data_dir: config.broker.data_dir.display().to_string(),
@@ -394,7 +394,7 @@ impl Parts {
                 frame: Duration::from_secs(u64::from(limits.frame_seconds)),
             },
             request_memory: server::memory::RequestMemory::new(in_flight_bytes),
-            sessions: server::handlers::fetch_session::Sessions::new(size(limits.fetch_sessions), random()),
+            sessions: server::handlers::fetch_session::FetchSessionCache::new(size(limits.fetch_sessions), random()),
             disk: Arc::clone(&env.disk),
             clock: Arc::clone(&env.clock),
             incompatible: server::log_limiter::LogLimiter::default(),
@@ -411,7 +411,7 @@ impl Parts {
         }
         controller.stop().await;
         // Stop the background tasks first, so that a partition deletion cannot remove files while they are being sealed.
-        tasks.end().await;
+        tasks.shutdown().await;
 
         let logs: Vec<_> = replicas.open().iter().map(|replica| Arc::clone(replica.log())).collect();
         let controllers = Arc::clone(controller.log());
@@ -428,12 +428,12 @@ impl Parts {
         match (sealed, synced) {
             (Ok(()), Ok(())) if !flusher.is_dead() => {
                 match self.partitions.unopened() {
-                    None => self.home.record(LifeState::Clean, boot_id)?,
+                    None => self.home.record(RunState::Clean, boot_id)?,
                     Some(id) => {
                         tracing::warn!(partition = %id, "a partition was never opened, so the next start will run crash recovery on all logs");
                     }
                 }
-                Ok(self.home.note_wal(false)?)
+                Ok(self.home.set_wal_in_use(false)?)
             }
             (Err(error), _) => Err(BrokerError::Controller(format!("seal the logs: {error}"))),
             (_, Err(error)) => Err(BrokerError::Journal(error.into())),
@@ -442,7 +442,7 @@ impl Parts {
     }
 }
 
-fn endpoints(config: &Config, listeners: &Listeners, port: Option<&membership::Port>) -> Endpoints {
+fn endpoints(config: &Config, listeners: &Listeners, port: Option<&membership::InterBrokerPort>) -> Endpoints {
     let advertised = listeners.all[0].advertised.clone();
     Endpoints {
         cluster: port.map(|port| config.cluster.advertised(port.address.port()).to_string()).unwrap_or_default(),
@@ -457,7 +457,7 @@ fn start_node(
     config: &Config,
     env: &Env,
     home: &DataDir,
-    port: Option<&membership::Port>,
+    port: Option<&membership::InterBrokerPort>,
     known: &[Peer],
     tasks: &Tasks,
 ) -> Result<Arc<Node>, BrokerError> {
@@ -470,7 +470,7 @@ fn start_node(
             node.add_peer(*other, address)
                 .map_err(|error| BrokerError::Cluster(format!("broker {other} at {address}: {error}")))?;
         }
-        port.begin(&home.identity, &node);
+        port.serve_raft(&home.identity, &node);
     }
     tasks.spawn(Arc::clone(&node).run());
     Ok(node)
@@ -480,7 +480,7 @@ fn start_node(
 async fn open_data_dir(
     config: &Config,
     env: &Env,
-    founding: Founding,
+    founding: InitialIdentity,
 ) -> Result<(Arc<DataDir>, Arc<Journal>, Arc<PageCacheTopics>), BrokerError> {
     let (disk, name, boot_id) = (Arc::clone(&env.disk), config.cluster.name.clone(), env.boot_id.clone());
     let (broker, flaws) = (config.broker.id, env.flaws);
@@ -488,7 +488,7 @@ async fn open_data_dir(
         let home = DataDir::open(Arc::clone(&disk), broker, &name, founding)?;
         let journal = open_journal(&disk, &home)?;
         if !home.lost_page_cache(&boot_id) {
-            home.record(LifeState::Running, &boot_id)?;
+            home.record(RunState::Running, &boot_id)?;
         }
         // Replay the WAL only after `life.toml` is written, so that a sync failure during replay can be recorded for the next start.
         wal::replay(&disk, &journal, flaws).inspect_err(|error| {
@@ -514,7 +514,7 @@ async fn start_flusher(
     metrics: &Arc<Metrics>,
     epoch: u64,
 ) -> Result<Arc<Flusher>, BrokerError> {
-    let flusher = Flusher::new(Arc::clone(&env.disk), Arc::clone(metrics), mark_failed(home, env));
+    let flusher = Flusher::new(Arc::clone(&env.disk), Arc::clone(metrics), disk_failure_hook(home, env));
     let (disk, flaws) = (Arc::clone(&env.disk), env.flaws);
     if let Some(wal) =
         on_disk(&env.disk, Lane::Read, move || wal::open(&disk, tuning.wal_file_bytes, epoch, flaws)).await??
@@ -534,7 +534,7 @@ fn open_journal(disk: &Arc<dyn Disk>, home: &DataDir) -> Result<Arc<Journal>, Br
 }
 
 /// Returns a hook that records a disk failure in the data directory (best effort) and then exits the process. The record makes the next start assume that unsynced writes were lost.
-fn mark_failed(home: &Arc<DataDir>, env: &Env) -> FatalHook {
+fn disk_failure_hook(home: &Arc<DataDir>, env: &Env) -> FatalHook {
     let (home, fatal) = (Arc::clone(home), Arc::clone(&env.fatal));
     Arc::new(move |reason| {
         if let Err(error) = home.record_failure() {
@@ -549,14 +549,14 @@ fn mark_failed(home: &Arc<DataDir>, env: &Env) -> FatalHook {
 
 fn metrics(config: &Config, env: &Env, home: &DataDir, security: &Security) -> Arc<Metrics> {
     let (cluster_id, cluster_name) = (home.identity.cluster_id.clone(), config.cluster.name.clone());
-    let origin = Origin { broker: config.broker.id, cluster_id, cluster_name, started: env.clock.now() };
+    let origin = MetricsOrigin { broker: config.broker.id, cluster_id, cluster_name, started: env.clock.now() };
     let apis: Vec<_> = ApiKey::ALL.iter().map(|api| (api.key(), api.spec().name)).collect();
     let errors: Vec<_> = ErrorCode::ALL.iter().map(|code| (code.0, code.name())).collect();
     Arc::new(Metrics::new(&apis, &errors).with_security(&security.metrics).with_origin(origin))
 }
 
 /// Generates a random id in Kafka's format: 22 characters of URL-safe base64.
-fn kafka_id(random: &mut StdRng) -> String {
+fn random_kafka_id(random: &mut StdRng) -> String {
     let mut bits = u128::from_be_bytes(uuid::Builder::from_random_bytes(random.random()).into_uuid().into_bytes());
     let mut out = [0u8; 22];
     for place in out.iter_mut().rev() {

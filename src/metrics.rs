@@ -11,12 +11,12 @@ mod resources;
 mod security;
 mod transactions;
 
-pub use cluster::{ClusterFigures, Lag};
-pub use compaction::{CompactionFigures, CompactionMetrics};
-pub use groups::{GroupFigures, GroupPosition};
-pub use resources::{DiskFigures, Origin, ProcessFigures};
+pub use cluster::{ClusterStats, ReplicationLag};
+pub use compaction::{CompactionStats, CompactionMetrics};
+pub use groups::{GroupStats, GroupPosition};
+pub use resources::{DiskStats, MetricsOrigin, ProcessStats};
 pub use security::SecurityMetrics;
-pub use transactions::TransactionFigures;
+pub use transactions::TransactionStats;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -32,7 +32,7 @@ use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Registry, Unit};
 
 /// An API key or error code, with the name used as its label value.
-pub type Named = (i16, &'static str);
+pub type NamedCode = (i16, &'static str);
 
 /// The label value for an unknown API key or error code.
 const UNKNOWN: &str = "unknown";
@@ -54,18 +54,18 @@ struct ApiMetrics {
     duration: Histogram,
 }
 
-struct Apis {
+struct ApiTable {
     /// The metrics of each API, in the order of `slots`, followed by one row for unknown API keys.
     rows: Vec<ApiMetrics>,
     /// The API keys, in ascending order.
-    slots: Vec<Named>,
+    slots: Vec<NamedCode>,
     errors: Family<ErrorLabels, Counter>,
     /// The error codes, in ascending order.
-    error_names: Vec<Named>,
+    error_names: Vec<NamedCode>,
 }
 
-impl Apis {
-    fn register(kafka: &mut Registry, apis: &[Named], error_names: &[Named]) -> Self {
+impl ApiTable {
+    fn register(kafka: &mut Registry, apis: &[NamedCode], error_names: &[NamedCode]) -> Self {
         let requests = Family::<ApiLabels, Counter>::default();
         let durations = Family::<ApiLabels, Histogram, fn() -> Histogram>::new_with_constructor(Histogram::of_seconds);
         let errors = Family::<ErrorLabels, Counter>::default();
@@ -95,7 +95,7 @@ impl Apis {
 /// All metrics of a broker.
 pub struct Metrics {
     registry: Registry,
-    apis: Apis,
+    apis: ApiTable,
     /// The number of open Kafka client connections.
     pub connections_open: Gauge,
     /// Connections that were closed immediately because of a connection limit, or not accepted because file descriptors ran out.
@@ -109,7 +109,7 @@ pub struct Metrics {
     /// Duplicate batches from idempotent producers, which were acknowledged with their original offset.
     pub produce_duplicate_batches: Counter,
     fetch_bytes: Counter,
-    flushes: Flushes,
+    flushes: FlushMetrics,
     /// The number of times retention or DeleteRecords advanced a log start offset.
     pub log_start_moves: Counter,
     /// Writes rejected because the disk was full.
@@ -131,23 +131,23 @@ pub struct Metrics {
     partitions_compared: Counter,
     /// The log compaction metrics.
     pub compaction: CompactionMetrics,
-    groups: Arc<groups::Groups>,
-    cluster: Arc<cluster::Cluster>,
-    transactions: Arc<transactions::Transactions>,
-    resources: resources::Resources,
+    groups: Arc<groups::GroupCollector>,
+    cluster: Arc<cluster::ClusterCollector>,
+    transactions: Arc<transactions::TransactionCollector>,
+    resources: resources::ResourceMetrics,
     history: report::History,
 }
 
 /// The metrics for log and WAL syncs.
 #[derive(Debug)]
-struct Flushes {
+struct FlushMetrics {
     duration: Histogram,
     bytes: Histogram,
     wal_syncs: Counter,
     wal_bytes: Counter,
 }
 
-impl Flushes {
+impl FlushMetrics {
     fn new(registry: &mut Registry) -> Self {
         let log = registry.sub_registry_with_prefix("log");
         let (duration, bytes) = (Histogram::of_seconds(), Histogram::of_bytes());
@@ -163,13 +163,13 @@ impl Flushes {
 impl Metrics {
     /// Creates all metrics with zero values. `apis` and `errors` list the known API keys and error codes. Any others are labeled `unknown`.
     #[must_use]
-    pub fn new(apis: &[Named], errors: &[Named]) -> Self {
+    pub fn new(apis: &[NamedCode], errors: &[NamedCode]) -> Self {
         let mut registry = Registry::with_prefix("ottla");
         let version = Info::new(vec![("version", env!("CARGO_PKG_VERSION"))]);
         registry.register("build", "Version of the running binary", version);
 
         let kafka = registry.sub_registry_with_prefix("kafka");
-        let apis = Apis::register(kafka, apis, errors);
+        let apis = ApiTable::register(kafka, apis, errors);
         let connections_open = gauge(kafka, "connections", "Open connections");
         let connections_refused = counter(kafka, "connections_refused", "Connections refused because of a limit");
         let received_bytes = bytes(kafka, "received", "Bytes read from clients");
@@ -183,7 +183,7 @@ impl Metrics {
         let fetch = registry.sub_registry_with_prefix("fetch");
         let fetch_bytes = bytes(fetch, "records", "Bytes of record batches sent to consumers");
 
-        let flushes = Flushes::new(&mut registry);
+        let flushes = FlushMetrics::new(&mut registry);
         let log = registry.sub_registry_with_prefix("log");
         let log_start_moves = counter(log, "start_moves", "Log start offset advances by retention or DeleteRecords");
         let storage_full = counter(log, "storage_full", "Writes rejected because the disk was full");
@@ -226,7 +226,7 @@ impl Metrics {
             groups: collector(&mut registry),
             cluster: collector(&mut registry),
             transactions: collector(&mut registry),
-            resources: resources::Resources::register(&mut registry),
+            resources: resources::ResourceMetrics::register(&mut registry),
             history: report::History::default(),
             registry,
         }
@@ -241,24 +241,24 @@ impl Metrics {
 
     /// Adds the metrics that identify the broker and its start time.
     #[must_use]
-    pub fn with_origin(mut self, origin: Origin) -> Self {
+    pub fn with_origin(mut self, origin: MetricsOrigin) -> Self {
         self.resources.set_origin(&mut self.registry, origin);
         self
     }
 
     /// Returns the broker that these metrics describe, if it has been set.
     #[must_use]
-    pub fn origin(&self) -> Option<&Origin> {
+    pub fn origin(&self) -> Option<&MetricsOrigin> {
         self.resources.origin.as_ref()
     }
 
     /// Updates the exported disk metrics.
-    pub fn show_disk(&self, figures: DiskFigures) {
+    pub fn show_disk(&self, figures: DiskStats) {
         self.resources.disk.show(figures);
     }
 
     /// Updates the exported process metrics.
-    pub fn show_process(&self, figures: ProcessFigures) {
+    pub fn show_process(&self, figures: ProcessStats) {
         self.resources.process.show(figures);
     }
 
@@ -269,17 +269,17 @@ impl Metrics {
     }
 
     /// Updates the exported consumer group metrics.
-    pub fn show_groups(&self, figures: GroupFigures) {
+    pub fn show_groups(&self, figures: GroupStats) {
         self.groups.show(figures);
     }
 
     /// Updates the exported cluster metrics.
-    pub fn show_cluster(&self, figures: ClusterFigures) {
+    pub fn show_cluster(&self, figures: ClusterStats) {
         self.cluster.show(figures);
     }
 
     /// Updates the exported transaction metrics.
-    pub fn show_transactions(&self, figures: TransactionFigures) {
+    pub fn show_transactions(&self, figures: TransactionStats) {
         self.transactions.show(figures);
     }
 
@@ -293,10 +293,10 @@ impl Metrics {
     pub fn note_rates(&self, now_ms: i64, since: Duration) {
         let requests = self.apis.rows.iter().map(|row| row.requests.get()).sum();
         let (produced_bytes, fetched_bytes) = (self.produce_bytes.get(), self.fetch_bytes.get());
-        self.history.note_totals(
+        self.history.record_totals(
             now_ms,
             since.as_secs_f64(),
-            report::Totals { produced_bytes, fetched_bytes, requests },
+            report::CounterTotals { produced_bytes, fetched_bytes, requests },
         );
     }
 
@@ -369,7 +369,7 @@ impl Metrics {
     }
 }
 
-fn find(sorted: &[Named], key: i16) -> Option<usize> {
+fn find(sorted: &[NamedCode], key: i16) -> Option<usize> {
     sorted.binary_search_by_key(&key, |(key, _)| *key).ok()
 }
 
@@ -431,7 +431,7 @@ const BOUNDS_NANOS: [u64; 17] = [
     5_000_000_000,
     10_000_000_000,
 ];
-const NANOS_A_SECOND: f64 = 1e9;
+const NANOS_PER_SECOND: f64 = 1e9;
 /// The size bucket bounds, from 1 KiB to 64 MiB.
 const BOUNDS_BYTES: [u64; 9] = [1 << 10, 1 << 12, 1 << 14, 1 << 16, 1 << 18, 1 << 20, 1 << 22, 1 << 24, 1 << 26];
 
@@ -442,7 +442,7 @@ impl Histogram {
     }
 
     fn of_seconds() -> Self {
-        Self::new(&BOUNDS_NANOS, NANOS_A_SECOND)
+        Self::new(&BOUNDS_NANOS, NANOS_PER_SECOND)
     }
 
     fn of_bytes() -> Self {

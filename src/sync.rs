@@ -122,16 +122,16 @@ pub fn broken(what: &str) {
 
 /// Runs an essential task, and terminates the broker if the task panics.
 pub async fn end_broker_on_panic<T>(what: &'static str, task: impl Future<Output = T>) -> T {
-    let ends = EndsBadly(what);
+    let ends = ExitOnPanic(what);
     let outcome = task.await;
     std::mem::forget(ends);
     outcome
 }
 
 /// A guard that calls [`broken`] if it is dropped during a panic, but not if its task is canceled.
-struct EndsBadly(&'static str);
+struct ExitOnPanic(&'static str);
 
-impl Drop for EndsBadly {
+impl Drop for ExitOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             broken(self.0);
@@ -233,7 +233,7 @@ impl<T, P: Rank> DerefMut for MutexGuard<'_, T, P> {
 impl<T, P: Rank> Drop for MutexGuard<'_, T, P> {
     fn drop(&mut self) {
         if self.changed && std::thread::panicking() {
-            break_down::<P>(self.broken);
+            poison::<P>(self.broken);
         }
     }
 }
@@ -331,7 +331,7 @@ impl<T, P: Rank> DerefMut for WriteGuard<'_, T, P> {
 impl<T, P: Rank> Drop for WriteGuard<'_, T, P> {
     fn drop(&mut self) {
         if self.changed && std::thread::panicking() {
-            break_down::<P>(self.broken);
+            poison::<P>(self.broken);
         }
     }
 }
@@ -362,7 +362,7 @@ fn check<P: Rank>(broken: &AtomicBool) {
 }
 
 #[cold]
-fn break_down<P: Rank>(broken: &AtomicBool) {
+fn poison<P: Rank>(broken: &AtomicBool) {
     // `check` reads this under the lock, which is still held here.
     broken.store(true, Ordering::Relaxed);
     self::broken(P::NAME);
@@ -395,14 +395,14 @@ mod held {
     use shuttle::thread_local;
 
     /// A lock held by this thread: its rank, its name, and where it was acquired.
-    type Taken = (u8, &'static str, &'static Location<'static>);
+    type HeldLock = (u8, &'static str, &'static Location<'static>);
 
     thread_local! {
-        static HELD: RefCell<Vec<Taken>> = const { RefCell::new(Vec::new()) };
+        static HELD: RefCell<Vec<HeldLock>> = const { RefCell::new(Vec::new()) };
     }
 
     /// A guard that records a lock as held until it is dropped.
-    pub(super) struct Held<P: Rank>(PhantomData<P>, #[allow(dead_code)] super::threads::Noted);
+    pub(super) struct Held<P: Rank>(PhantomData<P>, #[allow(dead_code)] super::threads::HeldLockGuard);
 
     /// Checks the lock order and records a lock of rank `P` as held. Called before blocking on the lock, so that a violation is reported before it can deadlock.
     #[track_caller]
@@ -410,7 +410,7 @@ mod held {
         let here = Location::caller();
         // Use `try_with`, because destructors may take locks after thread-local storage is destroyed.
         let _ = HELD.try_with(|held| {
-            if let Some(fault) = fault((P::AT, P::NAME, here), &held.borrow()) {
+            if let Some(fault) = order_violation((P::AT, P::NAME, here), &held.borrow()) {
                 // Write directly to stderr and abort, because a task could swallow a panic and the test harness captures `eprintln!` output.
                 let _ = writeln!(std::io::stderr(), "{fault}");
                 std::process::abort();
@@ -425,7 +425,7 @@ mod held {
     }
 
     /// Returns a description of the violation if acquiring the lock while holding `held` would break the lock order.
-    pub(super) fn fault((at, name, here): Taken, held: &[Taken]) -> Option<String> {
+    pub(super) fn order_violation((at, name, here): HeldLock, held: &[HeldLock]) -> Option<String> {
         let (_, above, there) = held.iter().find(|(held, ..)| *held >= at)?;
         Some(format!("lock-order: {name} is taken at {here} by a thread that has held {above} since {there}"))
     }
@@ -447,7 +447,7 @@ mod held {
 mod held {
     use std::marker::PhantomData;
 
-    pub(super) struct Held<P>(PhantomData<P>, #[allow(dead_code)] super::threads::Noted);
+    pub(super) struct Held<P>(PhantomData<P>, #[allow(dead_code)] super::threads::HeldLockGuard);
 
     #[inline(always)]
     #[track_caller]
@@ -470,9 +470,9 @@ mod tests {
     fn a_lock_is_taken_under_those_above_it_and_under_no_other() {
         let (here, leaf) = (Location::caller(), <order::Leaf as Rank>::AT);
         let above = [(leaf - 1, "Above", here)];
-        assert_eq!(held::fault((leaf, "Leaf", here), &above), None);
+        assert_eq!(held::order_violation((leaf, "Leaf", here), &above), None);
         for at in [leaf - 1, leaf - 2] {
-            let fault = held::fault((at, "Other", here), &above).expect("the lock is acquired out of order");
+            let fault = held::order_violation((at, "Other", here), &above).expect("the lock is acquired out of order");
             assert!(
                 fault.starts_with("lock-order: Other is taken at src/sync.rs:") && fault.contains("Above"),
                 "{fault}"

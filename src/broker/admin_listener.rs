@@ -29,16 +29,16 @@ impl AdminListener {
 }
 
 impl axum::serve::Listener for AdminListener {
-    type Io = Endable;
+    type Io = ClosableConnection;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Endable, SocketAddr) {
+    async fn accept(&mut self) -> (ClosableConnection, SocketAddr) {
         let connection = loop {
             match self.listener.accept().await {
                 Ok(connection) => break connection,
                 Err(error) => {
                     tracing::warn!(%error, "could not accept an admin connection");
-                    tokio::time::sleep(crate::server::ACCEPT_REST).await;
+                    tokio::time::sleep(crate::server::ACCEPT_BACKOFF).await;
                 }
             }
         };
@@ -51,7 +51,7 @@ impl axum::serve::Listener for AdminListener {
         let (end, ended) = oneshot::channel();
         self.open.push_back(end);
         let stream = Some(tokio::io::join(connection.reader, connection.writer));
-        (Endable { stream, ended: ended.fuse() }, connection.peer)
+        (ClosableConnection { stream, ended: ended.fuse() }, connection.peer)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -60,12 +60,12 @@ impl axum::serve::Listener for AdminListener {
 }
 
 /// A connection that the listener can close. Dropping the listener does not close it, so an in-flight request still gets its response.
-pub(super) struct Endable {
+pub(super) struct ClosableConnection {
     stream: Option<Join<Reader, Writer>>,
     ended: Fuse<oneshot::Receiver<()>>,
 }
 
-impl Endable {
+impl ClosableConnection {
     fn stream(&mut self, task: &mut Context<'_>) -> io::Result<Pin<&mut Join<Reader, Writer>>> {
         if self.ended.poll_unpin(task) == Poll::Ready(Ok(())) {
             self.stream = None;
@@ -74,13 +74,13 @@ impl Endable {
     }
 }
 
-impl AsyncRead for Endable {
+impl AsyncRead for ClosableConnection {
     fn poll_read(mut self: Pin<&mut Self>, task: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.stream(task)?.poll_read(task, into)
     }
 }
 
-impl AsyncWrite for Endable {
+impl AsyncWrite for ClosableConnection {
     fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.stream(task)?.poll_write(task, bytes)
     }

@@ -16,22 +16,22 @@ use crate::cluster::calls;
 use crate::config::Config;
 use crate::machine::controller::names::{check_name, is_internal};
 use crate::machine::controller::topics::{NewTopic, TopicDefaults};
-use crate::machine::controller::{Controller, Level};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion};
 use crate::protocol::batch::check_client_header;
 use crate::protocol::compression::Compression;
 use crate::protocol::record::{BatchBuilder, NewRecord};
-use crate::replica::{Replica, Waited};
+use crate::replica::{Replica, AppendWaitResult};
 use crate::security::Security;
 use crate::server::Context;
 use crate::server::configs::default_replication_factor;
 
-const APPEND_PATIENCE: Duration = Duration::from_secs(5);
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// How long shutdown waits for queued audit lines to be written.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The destination of the audit log.
-pub(super) enum Sink {
+pub(super) enum AuditSink {
     File(PathBuf),
     Topic(String),
 }
@@ -44,11 +44,11 @@ pub(crate) fn check(config: &Config) -> Result<(), String> {
             let may_create = rustix::fs::access(directory, rustix::fs::Access::WRITE_OK);
             may_create.map_err(|error| format!("audit.file: create {}: {error}", path.display()))
         }
-        _ => Sink::open(config).map(drop).map_err(|error| error.to_string()),
+        _ => AuditSink::open(config).map(drop).map_err(|error| error.to_string()),
     }
 }
 
-impl Sink {
+impl AuditSink {
     /// Opens the configured audit log destination. Returns `None` if auditing is disabled.
     pub(super) fn open(config: &Config) -> Result<Option<Self>, BrokerError> {
         let refused = |why: String| Err(BrokerError::Security(why));
@@ -72,8 +72,8 @@ impl Sink {
             let lines = audit.oldest().await;
             let count = lines.len();
             let written = match &self {
-                Self::File(path) => to_file(path.clone(), lines).await,
-                Self::Topic(name) => to_topic(&context, name, &lines).await,
+                Self::File(path) => write_to_file(path.clone(), lines).await,
+                Self::Topic(name) => write_to_topic(&context, name, &lines).await,
             };
             match written {
                 Ok(()) => {
@@ -81,10 +81,10 @@ impl Sink {
                     logged = LoggedReason::default();
                 }
                 Err(why) => {
-                    if logged.is_news(&why) {
+                    if logged.should_log(&why) {
                         tracing::warn!(why, "failed to write audit lines; buffering them in memory");
                     }
-                    sleep(AGAIN_AFTER).await;
+                    sleep(RETRY_BACKOFF).await;
                 }
             }
         }
@@ -94,7 +94,7 @@ impl Sink {
 /// Waits until all queued audit lines are written, or until the shutdown timeout expires.
 pub(super) async fn drain(security: &Security) {
     if let Some(audit) = &security.audit
-        && timeout(STOP_PATIENCE, audit.drained()).await.is_err()
+        && timeout(SHUTDOWN_TIMEOUT, audit.drained()).await.is_err()
     {
         tracing::warn!("failed to write the remaining audit lines before shutdown");
     }
@@ -105,7 +105,7 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Appends lines to the audit file. The file is reopened on every call, so that it can be rotated by renaming it.
-async fn to_file(path: PathBuf, lines: Vec<String>) -> Result<(), String> {
+async fn write_to_file(path: PathBuf, lines: Vec<String>) -> Result<(), String> {
     let append = move || {
         let mut file = open(&path)?;
         let before = file.metadata()?;
@@ -118,12 +118,12 @@ async fn to_file(path: PathBuf, lines: Vec<String>) -> Result<(), String> {
 }
 
 /// Appends lines to partition 0 of the audit topic, creating the topic if necessary.
-async fn to_topic(context: &Context, name: &str, lines: &[String]) -> Result<(), String> {
+async fn write_to_topic(context: &Context, name: &str, lines: &[String]) -> Result<(), String> {
     if context.controller.topic_id(name).is_none() {
-        create(context, name).await?;
+        create_audit_topic(context, name).await?;
     }
     let id = context.controller.partition(name, 0).ok_or("the topic was deleted")?;
-    context.controller.wait_served(APPEND_PATIENCE, || context.leader(id).is_some()).await;
+    context.controller.wait_served(APPEND_TIMEOUT, || context.leader(id).is_some()).await;
     let (leader, _) = context.leader(id).ok_or("the topic has no leader")?;
 
     let (mut batch, timestamp) = (BatchBuilder::new(Compression::None), context.clock.now().0);
@@ -132,16 +132,16 @@ async fn to_topic(context: &Context, name: &str, lines: &[String]) -> Result<(),
     }
 
     let is_committed = match context.node.peers().link(leader).filter(|_| leader != context.broker) {
-        Some(_) if context.controller.read(Controller::level) < Level::SECURITY => {
+        Some(_) if context.controller.read(ClusterMetadata::cluster_version) < ClusterVersion::SECURITY => {
             return Err("the topic's leader is another broker, which accepts audit lines only after `ottla cluster upgrade`".to_owned());
         }
         Some(link) => calls::append_audit(&link, id, batch.build()).await.map_err(|error| error.to_string())?,
-        None => append_here(context.replicas.get(id), batch.build()).await,
+        None => append_local(context.replicas.get(id), batch.build()).await,
     };
     if is_committed { Ok(()) } else { Err("the topic is not accepting writes, or is compacted".to_owned()) }
 }
 
-async fn create(context: &Context, name: &str) -> Result<(), String> {
+async fn create_audit_topic(context: &Context, name: &str) -> Result<(), String> {
     if context.topics.replication_factor.is_none() {
         context.formation.wait(&context.controller, None).await?;
     }
@@ -155,7 +155,7 @@ async fn create(context: &Context, name: &str) -> Result<(), String> {
         start: context.draw_start(),
     }];
     let alive = context.alive();
-    let decide = |controller: &Controller| {
+    let decide = |controller: &ClusterMetadata| {
         if controller.topic(name).is_some() {
             return Ok((Vec::new(), ()));
         }
@@ -169,9 +169,9 @@ async fn create(context: &Context, name: &str) -> Result<(), String> {
 }
 
 /// Appends a batch of audit lines to a local replica and returns whether the batch was committed. Audit records have no keys, so compacted topics are rejected.
-pub(super) async fn append_here(replica: Option<Arc<Replica>>, batch: Bytes) -> bool {
+pub(super) async fn append_local(replica: Option<Arc<Replica>>, batch: Bytes) -> bool {
     let replica = replica.filter(|replica| !replica.coordinates() && !replica.config().compact);
     let (Some(replica), Ok(header)) = (replica, check_client_header(&batch)) else { return false };
-    let outcome = replica.append(batch, header).await.outcome(Some(Instant::now() + APPEND_PATIENCE)).await;
-    matches!(outcome, Waited::Outcome(Ok(_)))
+    let outcome = replica.append(batch, header).await.outcome(Some(Instant::now() + APPEND_TIMEOUT)).await;
+    matches!(outcome, AppendWaitResult::Outcome(Ok(_)))
 }

@@ -9,90 +9,90 @@ use tokio::time::Instant;
 
 use super::env::Env;
 use super::error::BrokerError;
-use super::identity::{Founding, announce, directory};
-use super::membership::{ASK_AGAIN_AFTER, Port};
-use super::retry::Waiting;
-use crate::cluster::bootstrap::{Step, misdirected, step};
-use crate::cluster::{Introduction, Joined, Peer, calls};
+use super::identity::{InitialIdentity, announce, directory};
+use super::membership::{SEED_POLL_INTERVAL, InterBrokerPort};
+use super::retry::WaitLogger;
+use crate::cluster::bootstrap::{BootstrapStep, misdirected, step};
+use crate::cluster::{Introduction, JoinOutcome, Peer, calls};
 use crate::log::disk::Lane;
-use crate::machine::controller::{DirectoryId, Endpoints, Level};
+use crate::machine::controller::{DirectoryId, Endpoints, ClusterVersion};
 use crate::raft::blocking::on_disk;
 
 /// How long a broker waits before bootstrapping a cluster. If it used to belong to a running cluster, this gives that cluster's brokers time to connect to it.
-const FOUND_AFTER: Duration = Duration::from_millis(500);
+const BOOTSTRAP_DELAY: Duration = Duration::from_millis(500);
 /// How long to delay bootstrapping while a seed's host name appears to resolve to the wrong broker. This is longer than a typical DNS update takes.
 const STALE_NAME_WAIT: Duration = Duration::from_secs(60);
 
 /// Returns the identity for a new data directory (`is_new`), along with the peers discovered while joining. `ids` holds the randomly generated cluster id and directory id.
 pub(super) async fn find_cluster(
     env: &Env,
-    port: Option<&Port>,
+    port: Option<&InterBrokerPort>,
     is_new: bool,
     ids: (String, String),
     endpoints: &Endpoints,
-    may_found: impl Fn(Level) -> Result<(), BrokerError>,
-) -> Result<(Founding, Vec<Peer>), BrokerError> {
+    may_found: impl Fn(ClusterVersion) -> Result<(), BrokerError>,
+) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
     match port {
-        Some(port) if is_new => return with_seeds(env, port, &ids, endpoints, may_found).await,
-        None if is_new => may_found(Level::NEWEST)?,
+        Some(port) if is_new => return bootstrap_or_join(env, port, &ids, endpoints, may_found).await,
+        None if is_new => may_found(ClusterVersion::NEWEST)?,
         _ => {}
     }
-    Ok((Founding::new_cluster(ids.0, ids.1, Level::NEWEST), Vec::new()))
+    Ok((InitialIdentity::new_cluster(ids.0, ids.1, ClusterVersion::NEWEST), Vec::new()))
 }
 
 /// Polls the seeds until this broker has bootstrapped or joined a cluster.
-async fn with_seeds(
+async fn bootstrap_or_join(
     env: &Env,
-    port: &Port,
+    port: &InterBrokerPort,
     (cluster_id, drawn): &(String, String),
     endpoints: &Endpoints,
-    may_found: impl Fn(Level) -> Result<(), BrokerError>,
-) -> Result<(Founding, Vec<Peer>), BrokerError> {
+    may_found: impl Fn(ClusterVersion) -> Result<(), BrokerError>,
+) -> Result<(InitialIdentity, Vec<Peer>), BrokerError> {
     let (disk, drawn) = (Arc::clone(&env.disk), drawn.clone());
     let directory_id = &on_disk(&env.disk, Lane::Read, move || announce(&disk, &drawn)).await??;
-    let me = port.handler.change_me(|me| me.directory = DirectoryId(directory(directory_id)));
-    let (mut waiting, opened, mut suspect_since) = (Waiting::default(), Instant::now(), None);
+    let me = port.handler.update_introduction(|me| me.directory = DirectoryId(directory(directory_id)));
+    let (mut waiting, opened, mut suspect_since) = (WaitLogger::default(), Instant::now(), None);
     loop {
-        let answers = ask_seeds(env, &me, &mut waiting).await;
+        let answers = query_seeds(env, &me, &mut waiting).await;
         let called = port.handler.called();
         let suspect = misdirected(&me, &answers);
         suspect_since = suspect.map(|_| suspect_since.unwrap_or_else(Instant::now));
 
         match step(&me, &answers).map_err(|trouble| BrokerError::Cluster(trouble.to_string()))? {
-            Step::Found if opened.elapsed() < FOUND_AFTER => {}
-            Step::Found if called.is_some() => waiting.say(&format!(
+            BootstrapStep::Found if opened.elapsed() < BOOTSTRAP_DELAY => {}
+            BootstrapStep::Found if called.is_some() => waiting.log_reason(&format!(
                 "not bootstrapping a new cluster, because brokers of cluster {} consider this broker a member: add one of them to cluster.seeds",
                 called.unwrap_or_default()
             )),
-            Step::Found if suspect_since.is_some_and(|since| since.elapsed() < STALE_NAME_WAIT) => waiting.say(&format!(
+            BootstrapStep::Found if suspect_since.is_some_and(|since| since.elapsed() < STALE_NAME_WAIT) => waiting.log_reason(&format!(
                 "the seed {} resolves to a broker that advertises a different address; waiting up to a minute for DNS",
                 suspect.unwrap_or_default()
             )),
-            Step::Found => {
-                let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, Level::min);
+            BootstrapStep::Found => {
+                let level = answers.values().flatten().map(|seed| seed.newest).fold(me.newest, ClusterVersion::min);
                 may_found(level)?;
                 tracing::info!(cluster = cluster_id, "bootstrapped a new cluster");
-                return Ok((Founding::new_cluster(cluster_id.clone(), directory_id.clone(), level), Vec::new()));
+                return Ok((InitialIdentity::new_cluster(cluster_id.clone(), directory_id.clone(), level), Vec::new()));
             }
-            Step::Join { address, cluster_id } => match calls::join(&env.network, &address, &cluster_id, &me, endpoints).await {
-                Ok(Joined::In { cluster_id, controller, peers, level }) => {
+            BootstrapStep::Join { address, cluster_id } => match calls::join(&env.network, &address, &cluster_id, &me, endpoints).await {
+                Ok(JoinOutcome::In { cluster_id, controller, peers, level }) => {
                     tracing::info!(cluster = cluster_id, by = address, "joined a cluster");
-                    return Ok((Founding { cluster_id, directory_id: directory_id.clone(), controller, level }, peers));
+                    return Ok((InitialIdentity { cluster_id, directory_id: directory_id.clone(), controller, level }, peers));
                 }
-                Ok(Joined::Refused(why)) => return Err(BrokerError::Cluster(why)),
-                Ok(Joined::Unavailable(why)) => waiting.say(&why),
-                Err(error) => waiting.say(&format!("{address}: {error}")),
+                Ok(JoinOutcome::Refused(why)) => return Err(BrokerError::Cluster(why)),
+                Ok(JoinOutcome::Unavailable(why)) => waiting.log_reason(&why),
+                Err(error) => waiting.log_reason(&format!("{address}: {error}")),
             },
-            Step::Wait(why) => waiting.say(&why),
+            BootstrapStep::Wait(why) => waiting.log_reason(&why),
         }
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        tokio::time::sleep(SEED_POLL_INTERVAL).await;
     }
 }
 
-async fn ask_seeds(env: &Env, me: &Introduction, waiting: &mut Waiting) -> BTreeMap<String, Option<Introduction>> {
+async fn query_seeds(env: &Env, me: &Introduction, waiting: &mut WaitLogger) -> BTreeMap<String, Option<Introduction>> {
     let hellos = join_all(me.seeds.iter().map(|seed| calls::hello(&env.network, seed, me))).await;
     let answers = me.seeds.iter().zip(hellos).map(|(seed, hello)| {
-        let hello = hello.inspect_err(|error| waiting.unreachable(seed, &error.to_string()));
+        let hello = hello.inspect_err(|error| waiting.log_unreachable(seed, &error.to_string()));
         (seed.clone(), hello.ok().map(|hello| hello.me))
     });
     answers.collect()

@@ -11,16 +11,16 @@ use super::partitions::Partitions;
 use super::remote_offsets::RemoteOffsets;
 use crate::controller::ControllerHandle;
 use crate::ids::{Offset, PartitionId};
-use crate::machine::controller::Scope;
+use crate::machine::controller::PartitionScope;
 use crate::raft::Node;
 use crate::replica::ReplicaSet;
 
 /// How long after startup leaderless and offline partitions fail the check. They cannot catch up, and a single such partition must not take every broker out of a load balancer.
-const UNAVAILABLE_COUNTS_FOR: Duration = Duration::from_secs(60);
+const UNAVAILABLE_GRACE_PERIOD: Duration = Duration::from_secs(60);
 /// How long a leader may still list a restarted replica as in sync. Used only for leaders that run an older version and do not report their offsets.
-const IN_SYNC_IS_STALE_FOR: Duration = Duration::from_secs(3);
+const STALE_ISR_PERIOD: Duration = Duration::from_secs(3);
 
-pub(super) struct CaughtUp {
+pub(super) struct CatchUpCheck {
     node: Arc<Node>,
     controller: Arc<ControllerHandle>,
     replicas: Arc<ReplicaSet>,
@@ -29,10 +29,10 @@ pub(super) struct CaughtUp {
     pending: Mutex<BTreeMap<PartitionId, Option<Offset>>>,
 }
 
-impl CaughtUp {
+impl CatchUpCheck {
     pub(super) fn new(partitions: &Partitions) -> Self {
         let pending = partitions
-            .wanted(&Scope::all())
+            .assigned_partitions(&PartitionScope::all())
             .into_keys()
             .chain([PartitionId::CONTROLLER])
             .map(|id| (id, None))
@@ -71,12 +71,12 @@ impl CaughtUp {
         let Some(replica) = self.replicas.get(id).filter(|replica| replica.term().is_none()) else { return true };
         match target {
             Some(target) => replica.log().state().log_end_offset >= target,
-            None => self.started.elapsed() > IN_SYNC_IS_STALE_FOR,
+            None => self.started.elapsed() > STALE_ISR_PERIOD,
         }
     }
 
     fn is_in_sync(&self, id: PartitionId) -> bool {
-        let (me, is_late) = (self.node.me(), self.started.elapsed() > UNAVAILABLE_COUNTS_FOR);
+        let (me, is_late) = (self.node.me(), self.started.elapsed() > UNAVAILABLE_GRACE_PERIOD);
         if id == PartitionId::CONTROLLER {
             return self.has_controller_role(is_late);
         }
@@ -85,7 +85,7 @@ impl CaughtUp {
         if !is_assigned {
             return true;
         }
-        let (Some(replica), Some(_)) = (self.replicas.get(id), self.node.told_leader(id)) else { return is_late };
+        let (Some(replica), Some(_)) = (self.replicas.get(id), self.node.leader_for_clients(id)) else { return is_late };
 
         // A replica that replaces a lost one becomes a voter only after it has caught up.
         let is_voter =

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::controller::ControllerHandle;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex};
-use crate::machine::controller::Controller;
-use crate::metrics::{ClusterFigures, Lag, Metrics};
+use crate::machine::controller::ClusterMetadata;
+use crate::metrics::{ClusterStats, ReplicationLag, Metrics};
 use crate::raft::Node;
 use crate::replica::{Replica, ReplicaSet};
 
@@ -15,14 +15,14 @@ fn count(of: usize) -> u64 {
 }
 
 /// Counts brokers, leaders and replicas.
-pub(super) struct ClusterCounter {
+pub(super) struct ClusterMetricsCollector {
     pub(super) node: Arc<Node>,
     pub(super) controller: Arc<ControllerHandle>,
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) metrics: Arc<Metrics>,
 }
 
-impl ClusterCounter {
+impl ClusterMetricsCollector {
     pub(super) fn count(&self) {
         let node = &self.node;
         let is_heard = |broker: BrokerId| node.is_alive(broker);
@@ -38,23 +38,23 @@ impl ClusterCounter {
             let (brokers, is_moving) = self.controller.read(|controller| {
                 let replicas = controller.replicas(id).unwrap_or_default().iter();
                 let brokers: BTreeSet<BrokerId> = replicas.map(|replica| replica.broker).collect();
-                (brokers, controller.pending_move(id).is_some_and(|moving| !moving.adding.is_empty()))
+                (brokers, controller.pending_reassignment(id).is_some_and(|moving| !moving.adding.is_empty()))
             });
             is_moving || !behind.is_empty() || brokers.into_iter().any(|broker| !is_heard(broker))
         };
         let is_moving = |replica: &&&Arc<Replica>| {
-            self.controller.read(|controller| controller.pending_move(replica.id()).is_some())
+            self.controller.read(|controller| controller.pending_reassignment(replica.id()).is_some())
         };
 
         let lag = node
             .lag()
             .into_iter()
-            .map(|(broker, (partitions, entries_max))| (broker.0, Lag { partitions: count(partitions), entries_max }));
-        let (suspicions, elections) = node.counted();
+            .map(|(broker, (partitions, entries_max))| (broker.0, ReplicationLag { partitions: count(partitions), entries_max }));
+        let (suspicions, elections) = node.suspicion_and_election_counts();
         let heard: BTreeSet<BrokerId> = brokers.iter().copied().filter(|broker| is_heard(*broker)).collect();
         let peers = brokers.iter().filter(|broker| **broker != node.me()).map(|broker| (broker.0, is_heard(*broker)));
 
-        self.metrics.show_cluster(ClusterFigures {
+        self.metrics.show_cluster(ClusterStats {
             peers: peers.collect(),
             brokers: count(brokers.len()),
             brokers_heard: count(heard.len()),
@@ -74,15 +74,15 @@ impl ClusterCounter {
     /// Returns whether a partition is rebuilding a lost replica. Unlike a requested reassignment, a rebuild has no original replicas to roll back to.
     fn is_rebuilding(&self, id: PartitionId) -> bool {
         self.controller.read(|controller| {
-            controller.pending_move(id).is_some_and(|moving| {
+            controller.pending_reassignment(id).is_some_and(|moving| {
                 !moving.lost_voters.is_empty() || (moving.original_replicas.is_none() && !moving.adding.is_empty())
             })
         })
     }
 
     /// Returns the cluster-wide topic and partition counts. All other fields are left at their defaults.
-    fn count_all_partitions(&self, heard: &BTreeSet<BrokerId>) -> ClusterFigures {
-        let (mut figures, mut with_majority) = (ClusterFigures::default(), Vec::new());
+    fn count_all_partitions(&self, heard: &BTreeSet<BrokerId>) -> ClusterStats {
+        let (mut figures, mut with_majority) = (ClusterStats::default(), Vec::new());
         self.controller.read(|controller| {
             for topic in controller.topics() {
                 figures.topics += 1;
@@ -94,12 +94,12 @@ impl ClusterCounter {
             }
         });
         let led = with_majority.into_iter().filter(|id| self.node.leader(*id).is_some()).count();
-        ClusterFigures { partitions_leaderless: figures.partitions - count(led), ..figures }
+        ClusterStats { partitions_leaderless: figures.partitions - count(led), ..figures }
     }
 }
 
-fn lacks_majority(controller: &Controller, id: PartitionId, heard: &BTreeSet<BrokerId>) -> bool {
-    let (adding, removing) = controller.pending_move(id).map_or((&[][..], &[][..]), |it| (&it.adding, &it.removing));
+fn lacks_majority(controller: &ClusterMetadata, id: PartitionId, heard: &BTreeSet<BrokerId>) -> bool {
+    let (adding, removing) = controller.pending_reassignment(id).map_or((&[][..], &[][..]), |it| (&it.adding, &it.removing));
     let staying = controller.replicas(id).unwrap_or_default().iter().filter(|replica| !adding.contains(replica));
     let voters = staying.chain(removing);
     let away = voters.clone().filter(|voter| !heard.contains(&voter.broker)).count();

@@ -14,7 +14,7 @@ use crate::raft::Flusher;
 use crate::raft::blocking::on_disk;
 
 /// How often the data directory is checked. Writes acknowledged between its removal and the detection are lost.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the data directory until `stop` becomes true. A missing directory is handled like a disk failure.
 pub(super) async fn run(
@@ -26,7 +26,7 @@ pub(super) async fn run(
     tokio::select! {
         biased;
         () = stopped(&mut stop) => {}
-        why = gone(&disk) => {
+        why = wait_until_missing(&disk) => {
             let directory = data_dir.display();
             flusher.die(format!("the data directory {directory} has disappeared: {why}"));
         }
@@ -34,12 +34,12 @@ pub(super) async fn run(
 }
 
 /// Waits until the data directory disappears, and returns the reason. Two consecutive checks must fail, because a directory listing can miss a file that is being renamed.
-async fn gone(disk: &Arc<dyn Disk>) -> String {
+async fn wait_until_missing(disk: &Arc<dyn Disk>) -> String {
     let mut was_missing = false;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let looked_at = Arc::clone(disk);
-        match on_disk(disk, Lane::Read, move || missing(looked_at.as_ref())).await {
+        match on_disk(disk, Lane::Read, move || missing_reason(looked_at.as_ref())).await {
             Ok(Some(why)) if was_missing => return why,
             Ok(missing) => was_missing = missing.is_some(),
             // The broker is shutting down.
@@ -49,7 +49,7 @@ async fn gone(disk: &Arc<dyn Disk>) -> String {
 }
 
 /// Returns the reason if the data directory appears to be gone. Other I/O errors are left to the tasks that read and write files.
-fn missing(disk: &dyn Disk) -> Option<String> {
+fn missing_reason(disk: &dyn Disk) -> Option<String> {
     match disk.list("") {
         Ok(names) if names.iter().any(|entry| entry.name == JOURNAL) => None,
         Ok(_) => Some(format!("{JOURNAL} is missing")),

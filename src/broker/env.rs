@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock::Clock;
-use crate::coordinator::Tamper;
+use crate::coordinator::CoordinatorFaultHook;
 use crate::flaws::Flaws;
 use crate::log::disk::Disk;
 use crate::log::wal;
@@ -28,7 +28,7 @@ pub struct Env {
     /// The hook that exits the process with code 74 after a failed sync.
     pub fatal: FatalHook,
     /// The faults that a simulation injects between the group coordinators and their logs. `None` outside of simulations.
-    pub tamper: Option<Arc<dyn Tamper<GroupShard>>>,
+    pub tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
     /// The bugs planted by a simulation. Empty outside of simulations.
     pub flaws: Flaws,
 }

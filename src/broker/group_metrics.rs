@@ -14,11 +14,11 @@ use super::remote_offsets::RemoteOffsets;
 use crate::controller::ControllerHandle;
 use crate::coordinator::{GroupCoordinators, Work};
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
-use crate::machine::groups::record::{Committed, Key, decode_key};
+use crate::machine::groups::record::{CommittedOffset, Key, decode_key};
 use crate::machine::groups::shard::GroupShard;
 use crate::machine::groups::{classic, consumer};
 use crate::machine::last_values::LastValues;
-use crate::metrics::{GroupFigures, GroupPosition, Metrics};
+use crate::metrics::{GroupStats, GroupPosition, Metrics};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::raft::Node;
@@ -26,13 +26,13 @@ use crate::replica::ReplicaSet;
 use crate::replica::watermarks::Watermarks;
 
 /// The maximum number of (group, topic) pairs exported. The first pairs by name are chosen, so that the selection is stable.
-const SHOWN_MAX: usize = 1000;
+const MAX_EXPORTED_PAIRS: usize = 1000;
 /// Groups with longer names are not exported, because every series repeats the name. Client names have the same limit.
 const NAME_BYTES_MAX: usize = 255;
 /// The number of keys read each time the coordinator's state is locked.
-const KEYS_AT_ONCE: usize = 1024;
+const KEYS_PER_STEP: usize = 1024;
 /// The smallest key that sorts after all offset commit keys.
-const BEHIND_OFFSETS: [u8; 2] = [0, 2];
+const OFFSET_KEYS_END: [u8; 2] = [0, 2];
 /// The group states that are exported even if no group is in them.
 const STATES: [&str; 6] = [
     classic::State::Empty.name(),
@@ -43,10 +43,10 @@ const STATES: [&str; 6] = [
     consumer::State::Reconciling.name(),
 ];
 /// How long to wait for a coordinator to count its groups. On timeout, its previous counts are exported.
-const PATIENCE: Duration = Duration::from_secs(2);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects the consumer group metrics.
-pub(super) struct GroupCounter {
+pub(super) struct GroupMetricsCollector {
     pub(super) coordinators: Arc<GroupCoordinators>,
     pub(super) controller: Arc<ControllerHandle>,
     pub(super) replicas: Arc<ReplicaSet>,
@@ -54,10 +54,10 @@ pub(super) struct GroupCounter {
     node: Arc<Node>,
     remote: Mutex<RemoteOffsets>,
     /// The previous counts of each coordinator. The lock also serializes concurrent scrapes, so that only one offset scan runs at a time.
-    pub(super) last: Mutex<BTreeMap<PartitionId, Census>>,
+    pub(super) last: Mutex<BTreeMap<PartitionId, GroupCounts>>,
 }
 
-impl GroupCounter {
+impl GroupMetricsCollector {
     pub(super) fn of(partitions: &Partitions) -> Self {
         Self {
             coordinators: Arc::clone(&partitions.coordinators),
@@ -74,11 +74,11 @@ impl GroupCounter {
         let mut last = self.last.lock().await;
         let mut census = BTreeMap::new();
         for id in self.coordinators.ids() {
-            let counted = Census::ask(&self.coordinators, id).await;
+            let counted = GroupCounts::query(&self.coordinators, id).await;
             census.extend(counted.or_else(|| last.remove(&id)).map(|counted| (id, counted)));
         }
         let states = STATES.map(|name| (name.to_owned(), 0)).into();
-        let mut figures = GroupFigures { states, ..self.positions().await };
+        let mut figures = GroupStats { states, ..self.positions().await };
         for (state, count) in census.values().flat_map(|census| &census.states) {
             *figures.states.entry((*state).to_owned()).or_default() += count;
         }
@@ -88,15 +88,15 @@ impl GroupCounter {
     }
 
     /// Returns the committed offsets and lag of all groups. The state and member counts are left empty.
-    pub(super) async fn positions(&self) -> GroupFigures {
+    pub(super) async fn positions(&self) -> GroupStats {
         let mut remote = self.remote.lock().await;
         remote.refresh(&self.node, &self.controller).await;
-        let (figures, needed) = self.walk(&remote).await;
+        let (figures, needed) = self.scan_offsets(&remote).await;
         if !remote.track(&needed) {
             return figures;
         }
         remote.refresh(&self.node, &self.controller).await;
-        self.walk(&remote).await.0
+        self.scan_offsets(&remote).await.0
     }
 
     /// Returns whether the local replica has an up-to-date high watermark, that is, it is neither lagging nor being rebuilt.
@@ -106,8 +106,8 @@ impl GroupCounter {
     }
 
     /// Scans all committed offsets. Returns the group positions, and the partitions whose high watermarks must be fetched from other brokers.
-    async fn walk(&self, remote: &RemoteOffsets) -> (GroupFigures, BTreeSet<PartitionId>) {
-        let (mut walk, mut needed) = (Walk::new(SHOWN_MAX), BTreeSet::new());
+    async fn scan_offsets(&self, remote: &RemoteOffsets) -> (GroupStats, BTreeSet<PartitionId>) {
+        let (mut walk, mut needed) = (OffsetScan::new(MAX_EXPORTED_PAIRS), BTreeSet::new());
         for id in self.coordinators.ids() {
             let Some(replica) = self.replicas.get(id) else { continue };
             walk.begin();
@@ -130,7 +130,7 @@ impl GroupCounter {
                 let machine = replica.machine();
                 goes_on = {
                     let machine = machine.lock();
-                    machine.values().is_some_and(|values| walk.go_on(values, KEYS_AT_ONCE, topic, &mut marks))
+                    machine.values().is_some_and(|values| walk.scan_next(values, KEYS_PER_STEP, topic, &mut marks))
                 };
                 tokio::task::yield_now().await;
             }
@@ -141,26 +141,26 @@ impl GroupCounter {
 
 /// The number of groups in each state and the number of members, for one coordinator.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Census {
+pub(super) struct GroupCounts {
     states: BTreeMap<&'static str, u64>,
     members: u64,
 }
 
-impl Census {
+impl GroupCounts {
     /// Requests the group counts from a coordinator. Returns `None` if the coordinator has stopped or does not respond in time.
-    async fn ask(coordinators: &GroupCoordinators, id: PartitionId) -> Option<Self> {
+    async fn query(coordinators: &GroupCoordinators, id: PartitionId) -> Option<Self> {
         let (tell, told) = oneshot::channel();
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
             // The send fails if the caller has already timed out.
             let _ = tell.send(Self::of(turn.shard));
-            turn.out.answer(ticket, ErrorCode::NONE);
+            turn.out.respond(ticket, ErrorCode::NONE);
         });
         let asked = async {
             // Ignore the result: the counts are useful even if the coordinator fails to commit its current batch.
-            drop(coordinators.ask(id, false, work).await);
+            drop(coordinators.call(id, false, work).await);
             told.await.ok()
         };
-        timeout(PATIENCE, asked).await.ok().flatten()
+        timeout(COUNT_TIMEOUT, asked).await.ok().flatten()
     }
 
     fn of(shard: &GroupShard) -> Self {
@@ -175,18 +175,18 @@ impl Census {
 
 /// An incremental scan over the committed offsets of all coordinators.
 #[derive(Debug)]
-struct Walk {
+struct OffsetScan {
     shown_max: usize,
     shown: BTreeMap<(Text, Text), GroupPosition>,
     left_out: u64,
     /// The last key scanned.
     at: Option<Box<[u8]>>,
-    pair: Option<Pair>,
+    pair: Option<GroupTopicTotals>,
 }
 
 /// The (group, topic) pair that the scan is currently accumulating.
 #[derive(Debug)]
-struct Pair {
+struct GroupTopicTotals {
     /// The key prefix shared by all committed offsets of this pair.
     prefix: Box<[u8]>,
     /// The group name, topic name and topic id, or `None` if the pair is not exported.
@@ -194,7 +194,7 @@ struct Pair {
     position: GroupPosition,
 }
 
-impl Walk {
+impl OffsetScan {
     fn new(shown_max: usize) -> Self {
         Self { shown_max, shown: BTreeMap::new(), left_out: 0, at: None, pair: None }
     }
@@ -205,7 +205,7 @@ impl Walk {
     }
 
     /// Scans up to `keys_max` more keys. Returns `false` when no keys remain.
-    fn go_on(
+    fn scan_next(
         &mut self,
         values: &LastValues,
         keys_max: usize,
@@ -215,7 +215,7 @@ impl Walk {
         let mut last = None;
         let from = self.at.take();
         for (key, value) in values.after(from.as_deref()).take(keys_max) {
-            if key >= &BEHIND_OFFSETS[..] {
+            if key >= &OFFSET_KEYS_END[..] {
                 last = None;
                 break;
             }
@@ -236,7 +236,7 @@ impl Walk {
         self.at.is_some()
     }
 
-    fn pair(&mut self, prefix: &[u8], group: Text, topic: Text, id: impl Fn(&str) -> Option<TopicId>) -> Pair {
+    fn pair(&mut self, prefix: &[u8], group: Text, topic: Text, id: impl Fn(&str) -> Option<TopicId>) -> GroupTopicTotals {
         let id = id(&topic);
         let names = (group, topic);
         let is_full = self.shown.len() >= self.shown_max;
@@ -245,12 +245,12 @@ impl Walk {
         let fits = id.is_some() && !is_past && names.0.len() <= NAME_BYTES_MAX;
         self.left_out += u64::from(id.is_some() && !fits);
         let shown = id.filter(|_| fits).map(|id| (names.0, names.1, id));
-        Pair { prefix: prefix.into(), shown, position: GroupPosition::default() }
+        GroupTopicTotals { prefix: prefix.into(), shown, position: GroupPosition::default() }
     }
 
     /// Finishes the current (group, topic) pair and stores its totals.
     fn end_pair(&mut self) {
-        let Some(Pair { shown: Some((group, topic, _)), position, .. }) = self.pair.take() else { return };
+        let Some(GroupTopicTotals { shown: Some((group, topic, _)), position, .. }) = self.pair.take() else { return };
         if position.partitions == 0 {
             return;
         }
@@ -261,14 +261,14 @@ impl Walk {
         }
     }
 
-    fn figures(self) -> GroupFigures {
+    fn figures(self) -> GroupStats {
         let named = |((group, topic), position): ((Text, Text), _)| ((group.to_string(), topic.to_string()), position);
         let positions = self.shown.into_iter().map(named).collect();
-        GroupFigures { positions, left_out: self.left_out, ..Default::default() }
+        GroupStats { positions, left_out: self.left_out, ..Default::default() }
     }
 }
 
-impl Pair {
+impl GroupTopicTotals {
     fn add(
         &mut self,
         partition: PartitionIndex,
@@ -276,7 +276,7 @@ impl Pair {
         mut marks: impl FnMut(PartitionId) -> Option<Watermarks>,
     ) {
         let Some((_, _, topic)) = self.shown else { return };
-        let Ok(committed) = Committed::decode(value) else { return };
+        let Ok(committed) = CommittedOffset::decode(value) else { return };
         // Skip offsets committed for a deleted topic that had the same name.
         if committed.topic.is_some_and(|of| of != topic) {
             return;
@@ -304,7 +304,7 @@ mod tests {
     const TOPIC: TopicId = TopicId([1; 16]);
 
     fn put(values: &mut LastValues, group: &str, topic: &str, partition: i32, offset: i64, of: Option<TopicId>) {
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: Offset(offset),
             leader_epoch: -1,
             metadata: Text::default(),
@@ -322,16 +322,16 @@ mod tests {
         (id.topic == TOPIC && id.partition.0 != 9).then_some(marks)
     }
 
-    fn walk(coordinators: &[&LastValues], shown_max: usize, keys_max: usize) -> GroupFigures {
-        let mut walk = Walk::new(shown_max);
+    fn walk(coordinators: &[&LastValues], shown_max: usize, keys_max: usize) -> GroupStats {
+        let mut walk = OffsetScan::new(shown_max);
         for values in coordinators {
             walk.begin();
-            while walk.go_on(values, keys_max, |topic| (topic != "gone").then_some(TOPIC), marks) {}
+            while walk.scan_next(values, keys_max, |topic| (topic != "gone").then_some(TOPIC), marks) {}
         }
         walk.figures()
     }
 
-    fn shown(figures: &GroupFigures) -> Vec<(&str, &str)> {
+    fn shown(figures: &GroupStats) -> Vec<(&str, &str)> {
         figures.positions.keys().map(|(group, topic)| (group.as_str(), topic.as_str())).collect()
     }
 

@@ -8,14 +8,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::admin_listener::AdminListener;
-use super::caught_up::CaughtUp;
-use super::cluster_metrics::ClusterCounter;
+use super::caught_up::CatchUpCheck;
+use super::cluster_metrics::ClusterMetricsCollector;
 use super::error::BrokerError;
-use super::group_metrics::GroupCounter;
+use super::group_metrics::GroupMetricsCollector;
 use super::history;
 use super::partitions::Partitions;
-use super::resource_metrics::ResourceCounter;
-use super::transaction_metrics::TransactionCounter;
+use super::resource_metrics::ResourceMetricsCollector;
+use super::transaction_metrics::TransactionMetricsCollector;
 use crate::admin::{self, Console, Health};
 use crate::clock::Clock;
 use crate::config::Config;
@@ -27,22 +27,22 @@ use crate::raft::{Flusher, Node};
 use crate::security::Security;
 
 /// How long a starting broker waits to learn the partition leaders. This is longer than an election takes.
-const HEAR_WITHIN: Duration = Duration::from_secs(1);
-const HEAR_AGAIN_AFTER: Duration = Duration::from_millis(10);
+const LEADER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-struct Probe {
+struct HealthProbe {
     security: Arc<Security>,
     flusher: Arc<Flusher>,
     stopping: watch::Receiver<bool>,
-    caught_up: CaughtUp,
-    cluster: ClusterCounter,
-    groups: GroupCounter,
-    transactions: TransactionCounter,
-    resources: ResourceCounter,
+    caught_up: CatchUpCheck,
+    cluster: ClusterMetricsCollector,
+    groups: GroupMetricsCollector,
+    transactions: TransactionMetricsCollector,
+    resources: ResourceMetricsCollector,
     console: Arc<OnceLock<Console>>,
 }
 
-impl Health for Probe {
+impl Health for HealthProbe {
     fn healthy(&self) -> Result<(), String> {
         if self.flusher.is_dead() {
             Err("the disk has failed or disappeared: the broker is stopping".to_owned())
@@ -80,17 +80,17 @@ impl Health for Probe {
     }
 }
 
-impl Probe {
+impl HealthProbe {
     fn new(partitions: &Partitions, security: &Arc<Security>, stopping: watch::Receiver<bool>) -> Self {
         let Partitions { node, controller, replicas, metrics, flusher, .. } = partitions;
-        let cluster = ClusterCounter {
+        let cluster = ClusterMetricsCollector {
             node: Arc::clone(node),
             controller: Arc::clone(controller),
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
         };
-        let groups = GroupCounter::of(partitions);
-        let transactions = TransactionCounter {
+        let groups = GroupMetricsCollector::of(partitions);
+        let transactions = TransactionMetricsCollector {
             transactions: Arc::clone(&partitions.transactions),
             replicas: Arc::clone(replicas),
             metrics: Arc::clone(metrics),
@@ -100,11 +100,11 @@ impl Probe {
             security: Arc::clone(security),
             flusher: Arc::clone(flusher),
             stopping,
-            caught_up: CaughtUp::new(partitions),
+            caught_up: CatchUpCheck::new(partitions),
             cluster,
             groups,
             transactions,
-            resources: ResourceCounter::of(partitions),
+            resources: ResourceMetricsCollector::of(partitions),
             console: Arc::default(),
         }
     }
@@ -127,8 +127,8 @@ pub(super) async fn start_admin(
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<AdminPort>, BrokerError> {
     partitions.metrics.history().begin(clock.now().0);
-    let probe = Arc::new(Probe::new(partitions, security, stopping.clone()));
-    super::otlp::start(config, security, partitions, Arc::<Probe>::clone(&probe), stopping.clone());
+    let probe = Arc::new(HealthProbe::new(partitions, security, stopping.clone()));
+    super::otlp::start(config, security, partitions, Arc::<HealthProbe>::clone(&probe), stopping.clone());
 
     let Some(address) = &config.admin.listen else { return Ok(None) };
     let address = address.to_string();
@@ -141,7 +141,7 @@ pub(super) async fn start_admin(
     let is_local = !listener.is_public() && bound.ip().to_canonical().is_loopback();
     let port = AdminPort { address: bound, is_local, console: Arc::clone(&probe.console) };
 
-    partitions.tasks.spawn(history::keep(GroupCounter::of(partitions), Arc::clone(clock)));
+    partitions.tasks.spawn(history::record_samples(GroupMetricsCollector::of(partitions), Arc::clone(clock)));
     let metrics = Arc::clone(&partitions.metrics);
     let mut stop = stopping;
     let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
@@ -156,20 +156,20 @@ pub(super) async fn start_admin(
 /// Waits until this broker knows the leader of every partition that has a live replica. Gives up after one second, because some partitions may be leaderless.
 ///
 /// A client that connected earlier would see leaderless partitions and back off for a second. A client whose connection is refused tries another broker instead.
-pub(super) async fn hear_of_leaders(node: &Node, controller: &ControllerHandle) {
+pub(super) async fn wait_for_leaders(node: &Node, controller: &ControllerHandle) {
     let lives = |replica: &ReplicaId| !node.is_silent_for(replica.broker, SUSPECT_AFTER);
     let knows = || {
         controller.read(|controller| {
             controller.topics().all(|topic| {
                 (0..).zip(&topic.partitions).all(|(at, replicas)| {
                     let id = PartitionId { topic: topic.id, partition: PartitionIndex(at) };
-                    node.told_leader(id).is_some() || !replicas.iter().any(lives)
+                    node.leader_for_clients(id).is_some() || !replicas.iter().any(lives)
                 })
             })
         })
     };
-    let until = Instant::now() + HEAR_WITHIN;
+    let until = Instant::now() + LEADER_DISCOVERY_TIMEOUT;
     while !knows() && Instant::now() < until {
-        tokio::time::sleep(HEAR_AGAIN_AFTER).await;
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
     }
 }

@@ -12,25 +12,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{BASE64_URL, BrokerId, Incarnation};
 use crate::log::disk::{Disk, Open};
-use crate::machine::controller::Level;
-use crate::machine::controller::brokers::FOUNDER;
+use crate::machine::controller::ClusterVersion;
+use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
 use crate::sync::{Mutex, order};
 
 /// The newest data directory format that this binary can read and write. The format version is the highest cluster version whose data the directory may contain.
-pub const FORMAT_VERSION: u32 = Level::NEWEST.0;
+pub const FORMAT_VERSION: u32 = ClusterVersion::NEWEST.0;
 /// Added to the stored format version while the WAL may contain records. Releases without a WAL then refuse to start, instead of discarding acknowledged writes.
 const WITH_WAL: u32 = 1000;
 
 /// The advice printed when `identity.toml` is missing or corrupt.
-const PUT_BACK: &str = "restore it from a backup; no other file identifies this broker. Unless the last shutdown was \
+const RESTORE_ADVICE: &str = "restore it from a backup; no other file identifies this broker. Unless the last shutdown was \
     clean, add 1000 to format_version if it is below 1000, so that the write-ahead log is replayed";
 
 /// The maximum size of the files that this module reads.
 const FILE_BYTES_MAX: usize = 64 << 10;
 const IDENTITY: &str = "identity.toml";
 const ANNOUNCED: &str = "arriving.toml";
-const LIFE: &str = "life.toml";
-const LIFE_NEW: &str = "life.toml.new";
+const RUN_RECORD: &str = "life.toml";
+const RUN_RECORD_NEW: &str = "life.toml.new";
 const LOCK: &str = "LOCK";
 
 /// An error that makes a data directory unusable.
@@ -111,7 +111,7 @@ pub struct Identity {
 }
 
 const fn founder() -> u64 {
-    FOUNDER.0
+    BOOTSTRAP_INCARNATION.0
 }
 
 impl Identity {
@@ -135,7 +135,7 @@ pub fn directory(id: &str) -> [u8; 16] {
 
 /// The identity with which an empty data directory is initialized.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Founding {
+pub struct InitialIdentity {
     /// The cluster's id.
     pub cluster_id: String,
     /// The unique id of the directory.
@@ -143,20 +143,20 @@ pub struct Founding {
     /// The incarnation of this broker's controller replica.
     pub controller: Incarnation,
     /// The cluster version.
-    pub level: Level,
+    pub level: ClusterVersion,
 }
 
-impl Founding {
+impl InitialIdentity {
     /// Returns the identity for the broker that bootstraps a cluster. `level` is the highest cluster version that all seeds support.
-    pub(super) const fn new_cluster(cluster_id: String, directory_id: String, level: Level) -> Self {
-        Self { cluster_id, directory_id, controller: FOUNDER, level }
+    pub(super) const fn new_cluster(cluster_id: String, directory_id: String, level: ClusterVersion) -> Self {
+        Self { cluster_id, directory_id, controller: BOOTSTRAP_INCARNATION, level }
     }
 }
 
 /// The state of one run of the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum LifeState {
+pub enum RunState {
     /// The broker is running, or exited without a clean shutdown.
     Running,
     /// The broker shut down cleanly: every log is synced and has a checkpoint at its end.
@@ -169,14 +169,14 @@ pub enum LifeState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastRun {
     /// The state in which the run was last recorded.
-    pub state: LifeState,
+    pub state: RunState,
     /// The kernel's boot id during the run. If the machine has rebooted since, unsynced writes are lost.
     pub boot_id: String,
 }
 
 /// The contents of `arriving.toml`: the directory id of a broker that has not joined a cluster yet.
 #[derive(Debug, Serialize, Deserialize)]
-struct Announced {
+struct PendingIdentity {
     directory_id: String,
 }
 
@@ -188,14 +188,14 @@ pub struct DataDir {
     /// How the last run ended, or `None` if this is the first run.
     pub last_life: Option<LastRun>,
     /// The state of the failure record. The lock is held while `life.toml` is updated.
-    failure: Mutex<Failure, order::Life>,
+    failure: Mutex<FailureRecord, order::Life>,
     is_raising: AtomicBool,
     _lock: Box<dyn std::any::Any + Send + Sync>,
 }
 
 /// The state of the pre-written record that marks the current run as failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Failure {
+enum FailureRecord {
     /// No failure record is needed, because `life.toml` describes an earlier run or a clean shutdown.
     #[default]
     Unwritten,
@@ -210,7 +210,7 @@ fn io_error(doing: &'static str) -> impl Fn(io::Error) -> IdentityError {
 }
 
 /// A data directory locked by an offline command, with the problems found in `identity.toml` and `life.toml`.
-pub struct Inspected {
+pub struct InspectedDataDir {
     /// One message for each missing or corrupt file, including how to fix it.
     pub problems: Vec<String>,
     /// Whether `life.toml` is corrupt. After [`replace_life`] replaces the file, the next start runs crash recovery.
@@ -222,7 +222,7 @@ pub struct Inspected {
 ///
 /// # Errors
 /// Returns [`IdentityError::InUse`] if a broker is running on the directory. Also fails on a disk error, or if a newer version wrote the directory.
-pub fn inspect(disk: &Arc<dyn Disk>) -> Result<Inspected, IdentityError> {
+pub fn inspect(disk: &Arc<dyn Disk>) -> Result<InspectedDataDir, IdentityError> {
     let lock = lock(disk)?;
     let mut problems = Vec::new();
     match read_identity(disk) {
@@ -230,35 +230,35 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> Result<Inspected, IdentityError> {
             return Err(IdentityError::TooNew { found: identity.format_version });
         }
         Ok(Some(_)) => {}
-        Ok(None) => problems.push(format!("{IDENTITY} is missing: {PUT_BACK}")),
+        Ok(None) => problems.push(format!("{IDENTITY} is missing: {RESTORE_ADVICE}")),
         Err(IdentityError::Damaged { reason, .. }) => {
-            problems.push(format!("{IDENTITY} is corrupt ({reason}): {PUT_BACK}"));
+            problems.push(format!("{IDENTITY} is corrupt ({reason}): {RESTORE_ADVICE}"));
         }
         Err(error) => return Err(error),
     }
-    let life_is_damaged = match read::<LastRun>(disk, LIFE) {
+    let life_is_damaged = match read::<LastRun>(disk, RUN_RECORD) {
         Ok(_) => false,
         Err(IdentityError::Damaged { .. }) => true,
         Err(error) => return Err(error),
     };
-    Ok(Inspected { problems, life_is_damaged, _lock: lock })
+    Ok(InspectedDataDir { problems, life_is_damaged, _lock: lock })
 }
 
 /// Replaces a corrupt `life.toml`, keeps a copy of it, and returns the name of the copy. The new record makes the next start assume an unclean shutdown followed by a reboot.
 ///
 /// # Errors
 /// Fails on a disk error.
-pub fn replace_life(disk: &Arc<dyn Disk>) -> Result<String, IdentityError> {
-    let to = format!("{LIFE}.damaged");
+pub fn replace_run_record(disk: &Arc<dyn Disk>) -> Result<String, IdentityError> {
+    let to = format!("{RUN_RECORD}.damaged");
     let copy = || -> io::Result<()> {
-        let damaged = disk.open(LIFE, Open::ReadOnly)?;
+        let damaged = disk.open(RUN_RECORD, Open::ReadOnly)?;
         let mut bytes = vec![0; FILE_BYTES_MAX];
         let read = damaged.read_at(0, &mut bytes)?;
         write_bytes(disk, &to, &bytes[..read])
     };
     copy().map_err(io_error("keep a copy of the corrupt life.toml"))?;
     // Write a new record instead of deleting the file. Without one, the next start would treat the directory as never used.
-    write(disk, LIFE, &LastRun { state: LifeState::Running, boot_id: String::new() })?;
+    write(disk, RUN_RECORD, &LastRun { state: RunState::Running, boot_id: String::new() })?;
     Ok(to)
 }
 
@@ -278,12 +278,12 @@ impl DataDir {
         disk: Arc<dyn Disk>,
         broker: BrokerId,
         cluster_name: &str,
-        founding: Founding,
+        founding: InitialIdentity,
     ) -> Result<Self, IdentityError> {
         let lock = lock(&disk)?;
         let (identity, last_life) = match read_identity(&disk)? {
-            Some(identity) => (identity, read::<LastRun>(&disk, LIFE)?),
-            None => (found(&disk, broker, cluster_name, founding)?, None),
+            Some(identity) => (identity, read::<LastRun>(&disk, RUN_RECORD)?),
+            None => (create_identity(&disk, broker, cluster_name, founding)?, None),
         };
 
         if identity.format_version > FORMAT_VERSION {
@@ -305,16 +305,16 @@ impl DataDir {
     /// Returns whether the last run shut down cleanly, in which case the logs need no crash recovery.
     #[must_use]
     pub fn was_clean(&self) -> bool {
-        self.last_life.as_ref().is_some_and(|life| life.state == LifeState::Clean)
+        self.last_life.as_ref().is_some_and(|life| life.state == RunState::Clean)
     }
 
     /// Returns whether unsynced writes from the last run may be lost. That is the case after a failed sync, or after an unclean shutdown followed by a reboot.
     #[must_use]
     pub fn lost_page_cache(&self, boot_id: &str) -> bool {
         self.last_life.as_ref().is_some_and(|life| match life.state {
-            LifeState::Clean => false,
-            LifeState::Running => life.boot_id != boot_id,
-            LifeState::Failed => true,
+            RunState::Clean => false,
+            RunState::Running => life.boot_id != boot_id,
+            RunState::Failed => true,
         })
     }
 
@@ -322,17 +322,17 @@ impl DataDir {
     ///
     /// # Errors
     /// Fails on a disk error, or with [`IdentityError::Busy`] if another format change is in progress.
-    pub fn raise(&self, to: Level) -> Result<(), IdentityError> {
-        self.alone(|disk| change_format(disk, |format| format + to.0.saturating_sub(without_wal(format))))
+    pub fn raise(&self, to: ClusterVersion) -> Result<(), IdentityError> {
+        self.with_identity_lock(|disk| change_format(disk, |format| format + to.0.saturating_sub(without_wal(format))))
     }
 
     /// Calls [`note_wal`] on a running broker, guarding against concurrent format changes.
-    pub(super) fn note_wal(&self, is_used: bool) -> Result<(), IdentityError> {
-        self.alone(|disk| note_wal(disk, is_used))
+    pub(super) fn set_wal_in_use(&self, is_used: bool) -> Result<(), IdentityError> {
+        self.with_identity_lock(|disk| note_wal(disk, is_used))
     }
 
     /// Runs `change` with exclusive access to the identity file, because two concurrent writers would corrupt it.
-    fn alone(&self, change: impl FnOnce(&Arc<dyn Disk>) -> Result<(), IdentityError>) -> Result<(), IdentityError> {
+    fn with_identity_lock(&self, change: impl FnOnce(&Arc<dyn Disk>) -> Result<(), IdentityError>) -> Result<(), IdentityError> {
         if self.is_raising.swap(true, Ordering::SeqCst) {
             return Err(IdentityError::Busy);
         }
@@ -345,18 +345,18 @@ impl DataDir {
     ///
     /// # Errors
     /// Fails on a disk error, or if a sync has already failed in this run.
-    pub fn record(&self, state: LifeState, boot_id: &str) -> Result<(), IdentityError> {
+    pub fn record(&self, state: RunState, boot_id: &str) -> Result<(), IdentityError> {
         let mut failure = self.failure.lock();
-        if *failure == Failure::Told {
+        if *failure == FailureRecord::Told {
             let source = io::Error::other("a sync has failed since the broker was started");
             return Err(IdentityError::Io { doing: "record the broker's run state", source });
         }
-        *failure = Failure::Unwritten;
-        write(&self.disk, LIFE, &LastRun { state, boot_id: boot_id.to_owned() })?;
-        if state == LifeState::Running {
-            let failed = toml(&LastRun { state: LifeState::Failed, boot_id: boot_id.to_owned() });
-            write_beside(&self.disk, LIFE_NEW, failed.as_bytes()).map_err(io_error(WRITE))?;
-            *failure = Failure::Ready;
+        *failure = FailureRecord::Unwritten;
+        write(&self.disk, RUN_RECORD, &LastRun { state, boot_id: boot_id.to_owned() })?;
+        if state == RunState::Running {
+            let failed = toml(&LastRun { state: RunState::Failed, boot_id: boot_id.to_owned() });
+            write_synced_file(&self.disk, RUN_RECORD_NEW, failed.as_bytes()).map_err(io_error(WRITE))?;
+            *failure = FailureRecord::Ready;
         }
         Ok(())
     }
@@ -367,27 +367,27 @@ impl DataDir {
     /// Fails if the failure record cannot be renamed into place.
     pub fn record_failure(&self) -> Result<(), IdentityError> {
         let mut failure = self.failure.lock();
-        match std::mem::replace(&mut *failure, Failure::Told) {
-            Failure::Ready => match self.disk.rename_after_failure(LIFE_NEW, LIFE) {
+        match std::mem::replace(&mut *failure, FailureRecord::Told) {
+            FailureRecord::Ready => match self.disk.rename_after_failure(RUN_RECORD_NEW, RUN_RECORD) {
                 // The data directory was deleted, so there is nothing left to mark as failed.
                 Err(error)
-                    if error.kind() == io::ErrorKind::NotFound && self.disk.open(LIFE, Open::ReadOnly).is_err() =>
+                    if error.kind() == io::ErrorKind::NotFound && self.disk.open(RUN_RECORD, Open::ReadOnly).is_err() =>
                 {
                     Ok(())
                 }
                 noted => noted.map_err(io_error(WRITE)),
             },
             // Nothing to record. Until this run first writes `life.toml`, the previous run is either already treated as failed or left no unsynced data. After a clean shutdown, all data is synced.
-            Failure::Unwritten | Failure::Told => Ok(()),
+            FailureRecord::Unwritten | FailureRecord::Told => Ok(()),
         }
     }
 }
 
-fn found(
+fn create_identity(
     disk: &Arc<dyn Disk>,
     broker: BrokerId,
     cluster_name: &str,
-    founding: Founding,
+    founding: InitialIdentity,
 ) -> Result<Identity, IdentityError> {
     check_empty(disk)?;
     let identity = Identity {
@@ -423,10 +423,10 @@ pub fn stored(disk: &Arc<dyn Disk>) -> Result<Option<Identity>, IdentityError> {
 /// # Errors
 /// Fails on a disk error, or if `arriving.toml` is corrupt.
 pub fn announce(disk: &Arc<dyn Disk>, drawn: &str) -> Result<String, IdentityError> {
-    if let Some(earlier) = read::<Announced>(disk, ANNOUNCED)? {
+    if let Some(earlier) = read::<PendingIdentity>(disk, ANNOUNCED)? {
         return Ok(earlier.directory_id);
     }
-    write(disk, ANNOUNCED, &Announced { directory_id: drawn.to_owned() })?;
+    write(disk, ANNOUNCED, &PendingIdentity { directory_id: drawn.to_owned() })?;
     Ok(drawn.to_owned())
 }
 
@@ -506,13 +506,13 @@ fn write<T: Serialize>(disk: &Arc<dyn Disk>, file: &'static str, value: &T) -> R
 /// Atomically and durably replaces the contents of a file.
 pub(super) fn write_bytes(disk: &Arc<dyn Disk>, file: &str, bytes: &[u8]) -> io::Result<()> {
     let new = format!("{file}.new");
-    write_beside(disk, &new, bytes)?;
+    write_synced_file(disk, &new, bytes)?;
     disk.rename(&new, file)?;
     disk.sync_dir("")
 }
 
 /// Creates a file and syncs its contents, but not its directory entry.
-fn write_beside(disk: &Arc<dyn Disk>, new: &str, bytes: &[u8]) -> io::Result<()> {
+fn write_synced_file(disk: &Arc<dyn Disk>, new: &str, bytes: &[u8]) -> io::Result<()> {
     match disk.remove_file(new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -538,7 +538,7 @@ mod tests {
         let directory_id = announce(&disk, "second").unwrap();
         assert_eq!(directory_id, "first", "the id must be durable before it is returned");
         let founding =
-            Founding { cluster_id: "c".to_owned(), directory_id, controller: Incarnation(7), level: Level::FIRST };
+            InitialIdentity { cluster_id: "c".to_owned(), directory_id, controller: Incarnation(7), level: ClusterVersion::FIRST };
         let home = DataDir::open(Arc::clone(&disk), BrokerId(1), "", founding).unwrap();
         assert_eq!(home.identity.directory_id, "first");
         let names = disk.list("").unwrap();
@@ -550,23 +550,23 @@ mod tests {
         let memory = MemDisk::inline();
         let open = |disk: Arc<dyn Disk>, level| {
             let (cluster_id, directory_id) = ("c".to_owned(), "d".to_owned());
-            DataDir::open(disk, BrokerId(1), "", Founding { cluster_id, directory_id, controller: FOUNDER, level })
+            DataDir::open(disk, BrokerId(1), "", InitialIdentity { cluster_id, directory_id, controller: BOOTSTRAP_INCARNATION, level })
         };
-        let home = open(Arc::new(memory.clone()), Level::FIRST).unwrap();
+        let home = open(Arc::new(memory.clone()), ClusterVersion::FIRST).unwrap();
         assert_eq!(home.identity.format_version, 1, "the first release must be able to open the directory");
-        home.raise(Level(2)).unwrap();
-        home.raise(Level(1)).unwrap();
+        home.raise(ClusterVersion(2)).unwrap();
+        home.raise(ClusterVersion(1)).unwrap();
         memory.cut_power_now();
         let disk: Arc<dyn Disk> = Arc::new(memory.after_power_cut());
-        let raised = open(Arc::clone(&disk), Level::FIRST).unwrap();
+        let raised = open(Arc::clone(&disk), ClusterVersion::FIRST).unwrap();
         assert_eq!(raised.identity, Identity { format_version: 2, ..home.identity.clone() });
         drop(raised);
         write(&disk, IDENTITY, &Identity { format_version: FORMAT_VERSION + 1, ..home.identity.clone() }).unwrap();
-        assert!(matches!(open(disk, Level::FIRST), Err(IdentityError::TooNew { .. })), "a newer format must be rejected");
+        assert!(matches!(open(disk, ClusterVersion::FIRST), Err(IdentityError::TooNew { .. })), "a newer format must be rejected");
     }
 
     fn open_first(memory: &MemDisk) -> Result<DataDir, IdentityError> {
-        let founding = Founding::new_cluster("c".to_owned(), "d".to_owned(), Level::FIRST);
+        let founding = InitialIdentity::new_cluster("c".to_owned(), "d".to_owned(), ClusterVersion::FIRST);
         DataDir::open(Arc::new(memory.clone()), BrokerId(1), "", founding)
     }
 
@@ -575,8 +575,8 @@ mod tests {
         let mut memory = MemDisk::inline();
         for (note, level, format) in [(true, 1, 1001), (true, 2, 1002), (true, 1, 1002), (false, 1, 2), (false, 2, 2)] {
             let home = open_first(&memory)?;
-            home.note_wal(note)?;
-            home.raise(Level(level))?;
+            home.set_wal_in_use(note)?;
+            home.raise(ClusterVersion(level))?;
             memory = memory.after_power_cut();
             let home = open_first(&memory)?;
             assert_eq!(read::<Identity>(&home.disk, IDENTITY)?.map(|it| it.format_version), Some(format));

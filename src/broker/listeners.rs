@@ -6,12 +6,12 @@ use std::sync::Arc;
 use super::error::BrokerError;
 use crate::config::{Config, Listener, PeerTls, Protocol};
 use crate::ids::BrokerId;
-use crate::machine::access::{AdvertisedListener, Change};
-use crate::machine::controller::{Controller, Level, Record};
+use crate::machine::access::{AdvertisedListener, AccessChange};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion, Record};
 use crate::net::{self, Network};
 use crate::server::listener::OpenListener;
 
-const HOW_TO_CLOSE: &str = "\
+const HOW_TO_SECURE: &str = "\
 Run `ottla cluster certs`, and secure the ports with
     in [kafka]:     protocol = \"SASL_SSL\"
     in [tls]:       dir = \"/etc/ottla/certs\"
@@ -25,7 +25,7 @@ pub(super) struct Listeners {
     pub(super) sockets: Vec<Box<dyn net::Listener>>,
 }
 
-fn not_listening(listener: &Listener, source: std::io::Error) -> BrokerError {
+fn listen_error(listener: &Listener, source: std::io::Error) -> BrokerError {
     BrokerError::Listen { address: listener.listen.to_string(), what: "Kafka clients", source }
 }
 
@@ -35,7 +35,7 @@ impl Listeners {
         let (mut all, mut sockets) = (Vec::new(), Vec::new());
         for config in config.kafka.all_listeners() {
             let socket =
-                network.bind(&config.listen.to_string()).await.map_err(|error| not_listening(&config, error))?;
+                network.bind(&config.listen.to_string()).await.map_err(|error| listen_error(&config, error))?;
             let advertised = config.advertised(socket.local_addr().port());
             all.push(Arc::new(OpenListener { advertised, config, strangers: 0.into() }));
             sockets.push(socket);
@@ -44,7 +44,7 @@ impl Listeners {
     }
 
     pub(super) fn open(&self) -> Result<(), BrokerError> {
-        self.each().try_for_each(|(listener, socket)| socket.open().map_err(|error| not_listening(listener, error)))
+        self.each().try_for_each(|(listener, socket)| socket.open().map_err(|error| listen_error(listener, error)))
     }
 
     pub(super) fn addresses(&self) -> Vec<(String, SocketAddr)> {
@@ -56,7 +56,7 @@ impl Listeners {
     }
 
     /// Returns the controller record that registers this broker's advertised listeners, or `None` if they are already registered.
-    pub(super) fn decide(&self, controller: &Controller, broker: BrokerId) -> Result<Option<Record>, String> {
+    pub(super) fn registration_record(&self, controller: &ClusterMetadata, broker: BrokerId) -> Result<Option<Record>, String> {
         let advertised = |it: &Arc<OpenListener>| AdvertisedListener {
             name: it.config.name.clone(),
             host: it.advertised.host.clone(),
@@ -69,14 +69,14 @@ impl Listeners {
         if controller.access().listeners.get(&broker).map_or(&[][..], Vec::as_slice) == listeners {
             return Ok(None);
         }
-        if controller.level() < Level::SECURITY {
+        if controller.cluster_version() < ClusterVersion::SECURITY {
             return Err("the cluster version supports only a single PLAINTEXT listener: start with one, and run `ottla cluster upgrade` first".to_owned());
         }
-        Ok(Some(Record::Access(Change::Listeners(broker, listeners))))
+        Ok(Some(Record::Access(AccessChange::Listeners(broker, listeners))))
     }
 
     /// Lists the ports that give unauthenticated remote clients full access. Returns `None` if there are none, or if `security.open` allows them.
-    fn open_ports(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) -> Option<String> {
+    fn unauthenticated_ports(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) -> Option<String> {
         let is_enforced = is_enforced && !config.security.super_users.iter().any(|user| user == "User:ANONYMOUS");
         let open =
             self.each().filter(|(listener, socket)| socket.is_public() && !listener.authenticates() && !is_enforced);
@@ -88,19 +88,19 @@ impl Listeners {
     }
 
     /// Checks that a new cluster would not be exposed to unauthenticated remote clients.
-    pub(super) fn may_found(&self, config: &Config, is_cluster_public: bool, level: Level) -> Result<(), BrokerError> {
-        let is_enforced = config.security.has_super_user() && level >= Level::SECURITY;
-        let Some(open) = self.open_ports(config, is_cluster_public, is_enforced) else {
+    pub(super) fn check_can_bootstrap(&self, config: &Config, is_cluster_public: bool, level: ClusterVersion) -> Result<(), BrokerError> {
+        let is_enforced = config.security.has_super_user() && level >= ClusterVersion::SECURITY;
+        let Some(open) = self.unauthenticated_ports(config, is_cluster_public, is_enforced) else {
             return Ok(());
         };
         Err(BrokerError::Security(format!(
-            "refusing to bootstrap a cluster with ports that accept unauthenticated remote clients: {open}. {HOW_TO_CLOSE}"
+            "refusing to bootstrap a cluster with ports that accept unauthenticated remote clients: {open}. {HOW_TO_SECURE}"
         )))
     }
 
     /// Logs a warning if an existing cluster has unauthenticated ports or does not enforce ACLs.
-    pub(super) fn warn_if_open(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) {
-        if let Some(open) = self.open_ports(config, is_cluster_public, is_enforced) {
+    pub(super) fn warn_if_unsecured(&self, config: &Config, is_cluster_public: bool, is_enforced: bool) {
+        if let Some(open) = self.unauthenticated_ports(config, is_cluster_public, is_enforced) {
             tracing::warn!(
                 "UNAUTHENTICATED ACCESS: any client that can reach {open} can read, change and delete all data. \
                  See docs/guides/security.md to secure a running cluster, or set security.open = true if this is intended"

@@ -13,11 +13,11 @@ use super::env::Env;
 use super::error::BrokerError;
 use super::identity::{DataDir, Identity};
 use super::listeners::Listeners;
-use super::retry::Waiting;
+use super::retry::WaitLogger;
 use super::tasks::Tasks;
 use crate::cluster::port::{Services, serve};
 use crate::cluster::transaction_calls::TransactionHandler;
-use crate::cluster::{Changed, Elected, Hello, Introduction, Joined, MembershipHandler, Peer, Quorum, calls};
+use crate::cluster::{ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, MembershipHandler, Peer, Quorum, calls};
 use crate::config::Config;
 use crate::controller::ControllerHandle;
 use crate::controller::handle::ChangeError;
@@ -25,8 +25,8 @@ use crate::controller::leadership::elect_preferred;
 use crate::coordinator::Transactions;
 use crate::ids::{BrokerId, PartitionId, RaftIndex};
 use crate::log::disk::Disk;
-use crate::machine::controller::brokers::FOUNDER;
-use crate::machine::controller::{Controller, DirectoryId, Endpoints, Level, Refusal};
+use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
+use crate::machine::controller::{ClusterMetadata, DirectoryId, Endpoints, ClusterVersion, ControllerError};
 use crate::net::{BoxFuture, Network};
 use crate::raft::Node;
 use crate::raft::transport::beats::BeatThread;
@@ -35,9 +35,9 @@ use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
 /// How long a broker waits before polling the seeds again.
-pub(super) const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+pub(super) const SEED_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a broker must be unreachable before a broker with the same id and a different data directory can replace it.
-const GONE_AFTER: Duration = Duration::from_secs(5);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The membership state of a broker that has joined a cluster.
 pub(super) struct Membership {
@@ -66,7 +66,7 @@ pub(super) struct ClusterHandler {
 }
 
 /// The open inter-broker port.
-pub(super) struct Port {
+pub(super) struct InterBrokerPort {
     pub(super) address: std::net::SocketAddr,
     /// Whether other machines can connect.
     pub(super) is_public: bool,
@@ -76,13 +76,13 @@ pub(super) struct Port {
     task: AbortHandle,
 }
 
-impl Drop for Port {
+impl Drop for InterBrokerPort {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Port {
+impl InterBrokerPort {
     /// Opens the inter-broker port, or returns `None` if no seeds are configured.
     ///
     /// The port reports the stored cluster id from the start, so that a bootstrapping peer never mistakes this broker for an empty one during startup.
@@ -109,7 +109,7 @@ impl Port {
             cluster_name: config.cluster.name.clone(),
             address: config.cluster.advertised(address.port()).to_string(),
             seeds: config.cluster.seeds.iter().map(ToString::to_string).collect(),
-            newest: Level::NEWEST,
+            newest: ClusterVersion::NEWEST,
         };
         let handler = ClusterHandler {
             me: Mutex::new(me),
@@ -127,8 +127,8 @@ impl Port {
     }
 
     /// Starts serving Raft traffic on the port. Called once this broker belongs to a cluster.
-    pub(super) fn begin(&self, identity: &Identity, node: &Arc<Node>) {
-        self.handler.change_me(|me| {
+    pub(super) fn serve_raft(&self, identity: &Identity, node: &Arc<Node>) {
+        self.handler.update_introduction(|me| {
             me.cluster_id = Some(identity.cluster_id.clone());
             me.directory = DirectoryId(identity.directory());
         });
@@ -146,7 +146,7 @@ impl Port {
 
 /// The result of checking a peer's introduction against the cluster metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Acquaintance {
+enum PeerStatus {
     /// The metadata does not contradict the introduction.
     Known,
     /// The local copy of the metadata does not list the peer, which may have joined recently.
@@ -166,7 +166,7 @@ impl ClusterHandler {
         self.called.lock().clone()
     }
 
-    pub(super) fn change_me(&self, change: impl FnOnce(&mut Introduction)) -> Introduction {
+    pub(super) fn update_introduction(&self, change: impl FnOnce(&mut Introduction)) -> Introduction {
         let mut me = self.me.lock();
         change(&mut me);
         me.clone()
@@ -183,22 +183,22 @@ impl ClusterHandler {
     }
 
     /// Checks a peer's introduction against the cluster metadata and returns the result. If the peer is accepted, also records its current address.
-    fn meet(&self, from: &Introduction) -> Acquaintance {
+    fn check_and_add_peer(&self, from: &Introduction) -> PeerStatus {
         if let Some(membership) = self.membership() {
             let (is_founded, known, is_given_up) = membership.controller.read(|controller| {
                 let known = controller.broker(from.broker).map(|broker| broker.directory);
-                (controller.cluster_id().is_some(), known, controller.is_given_up(from.directory))
+                (controller.cluster_id().is_some(), known, controller.is_directory_lost(from.directory))
             });
             // Only the controller leader is guaranteed to have the latest list of brokers and directories.
             let leads = membership.controller.leads();
             let stranger = match known {
-                _ if is_given_up => Acquaintance::Superseded,
-                Some(known) if leads && known != from.directory => Acquaintance::Superseded,
-                None if leads => Acquaintance::Removed,
-                None if is_founded => return Acquaintance::Unheard,
-                _ => Acquaintance::Known,
+                _ if is_given_up => PeerStatus::Superseded,
+                Some(known) if leads && known != from.directory => PeerStatus::Superseded,
+                None if leads => PeerStatus::Removed,
+                None if is_founded => return PeerStatus::Unheard,
+                _ => PeerStatus::Known,
             };
-            if stranger != Acquaintance::Known {
+            if stranger != PeerStatus::Known {
                 tracing::warn!(
                     broker = from.broker.0,
                     address = from.address,
@@ -214,7 +214,7 @@ impl ClusterHandler {
         {
             tracing::warn!(broker = from.broker.0, address = from.address, %error, "a broker's address cannot be used");
         }
-        Acquaintance::Known
+        PeerStatus::Known
     }
 }
 
@@ -223,11 +223,11 @@ impl MembershipHandler for ClusterHandler {
         *self.called.lock() = Some(cluster.to_owned());
     }
 
-    fn hello(&self, from: Introduction) -> Hello {
+    fn hello(&self, from: Introduction) -> HelloResponse {
         let me = self.me();
         let is_ours = me.cluster_id.is_some() && from.cluster_id == me.cluster_id && from.broker != me.broker;
-        let met = if is_ours { self.meet(&from) } else { Acquaintance::Unheard };
-        let (superseded, removed) = (met == Acquaintance::Superseded, met == Acquaintance::Removed);
+        let met = if is_ours { self.check_and_add_peer(&from) } else { PeerStatus::Unheard };
+        let (superseded, removed) = (met == PeerStatus::Superseded, met == PeerStatus::Removed);
         let is_listened_to = is_ours && !superseded && !removed;
         if let Some(membership) = self.membership().filter(|membership| is_listened_to && membership.controller.leads())
         {
@@ -236,23 +236,23 @@ impl MembershipHandler for ClusterHandler {
             membership.tasks.spawn(async move { controller.group().heartbeat().await });
         }
         let peers = if me.cluster_id.is_some() { self.peers(&me) } else { Vec::new() };
-        Hello { me, peers, superseded, removed }
+        HelloResponse { me, peers, superseded, removed }
     }
 
-    fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, Joined> {
+    fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, JoinOutcome> {
         Box::pin(async move {
             match self.membership() {
                 Some(membership) => membership.add_broker(&self.me(), &from, &endpoints).await,
-                None => Joined::Unavailable("the contacted broker is still starting".to_owned()),
+                None => JoinOutcome::Unavailable("the contacted broker is still starting".to_owned()),
             }
         })
     }
 
-    fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, Changed> {
+    fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, ChangeOutcome> {
         Box::pin(async move {
             match self.membership() {
                 Some(membership) => membership.controller.propose(version, entry).await,
-                None => Changed::NotLeader,
+                None => ChangeOutcome::NotLeader,
             }
         })
     }
@@ -269,11 +269,11 @@ impl MembershipHandler for ClusterHandler {
         self.membership()?.controller.own_quorum()
     }
 
-    fn make_ready(&self, directory: DirectoryId, level: Level) -> BoxFuture<'_, Result<(), String>> {
+    fn make_ready(&self, directory: DirectoryId, level: ClusterVersion) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             match self.membership() {
                 Some(_) if self.me().directory != directory => Err("the broker has a different data directory".to_owned()),
-                Some(membership) => membership.make_ready(level).await,
+                Some(membership) => membership.upgrade_data_dir(level).await,
                 None => Err("the broker is still starting".to_owned()),
             }
         })
@@ -289,17 +289,17 @@ impl MembershipHandler for ClusterHandler {
     }
 
     fn append_audit(&self, partition: PartitionId, batch: bytes::Bytes) -> BoxFuture<'_, bool> {
-        Box::pin(audit::append_here(self.membership().and_then(|it| it.replicas.get(partition)), batch))
+        Box::pin(audit::append_local(self.membership().and_then(|it| it.replicas.get(partition)), batch))
     }
 
-    fn elect(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Vec<Elected>> {
+    fn elect(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Vec<ElectionOutcome>> {
         Box::pin(async move {
             match self.membership() {
                 Some(membership) => {
                     let Membership { node, controller, replicas, .. } = &*membership;
                     elect_preferred(node, controller, replicas, &partitions).await
                 }
-                None => vec![Elected::NotLeader; partitions.len()],
+                None => vec![ElectionOutcome::NotLeader; partitions.len()],
             }
         })
     }
@@ -330,9 +330,9 @@ impl Membership {
     }
 
     /// Adds a broker with an empty data directory to the cluster.
-    async fn add_broker(&self, me: &Introduction, from: &Introduction, endpoints: &Endpoints) -> Joined {
+    async fn add_broker(&self, me: &Introduction, from: &Introduction, endpoints: &Endpoints) -> JoinOutcome {
         if from.cluster_name != me.cluster_name {
-            return Joined::Refused(format!(
+            return JoinOutcome::Refused(format!(
                 "the cluster is called {:?}, but cluster.name is {:?}",
                 me.cluster_name, from.cluster_name
             ));
@@ -344,20 +344,20 @@ impl Membership {
             )
         };
         if from.broker == self.broker {
-            return Joined::Refused(in_use(from.broker));
+            return JoinOutcome::Refused(in_use(from.broker));
         }
         let is_other = self
             .controller
             .read(|controller| controller.broker(from.broker).is_some_and(|known| known.directory != from.directory));
         // The registered broker may have just crashed, or may only be briefly unreachable. Do not replace it until the timeout has passed.
-        if is_other && !self.node.is_silent_for(from.broker, GONE_AFTER) {
-            return Joined::Unavailable(in_use(from.broker));
+        if is_other && !self.node.is_silent_for(from.broker, REPLACEMENT_TIMEOUT) {
+            return JoinOutcome::Unavailable(in_use(from.broker));
         }
 
-        let decide = |controller: &Controller| {
-            controller.check_newcomer(from.newest)?;
+        let decide = |controller: &ClusterMetadata| {
+            controller.check_joining_broker(from.newest)?;
             let joining = controller.decide_join(from.broker, from.directory, endpoints);
-            Ok::<_, Refusal>((joining.records, joining.has_lost_data))
+            Ok::<_, ControllerError>((joining.records, joining.has_lost_data))
         };
         match self.controller.change(decide).await {
             Ok(forgotten) => {
@@ -369,18 +369,18 @@ impl Membership {
                 } else {
                     tracing::info!(broker = from.broker.0, address = from.address, "a broker joined");
                 }
-                self.meet_all();
+                self.refresh_peers();
                 let (controller, peers, level) = self.controller.read(|controller| {
                     let replica = controller.broker(from.broker).and_then(|broker| broker.controller);
                     let known = controller
                         .brokers()
                         .filter_map(|(id, broker)| Some((id, broker.endpoints.as_ref()?.cluster.clone())));
-                    (replica.map_or(FOUNDER, |replica| replica.incarnation), known.collect(), controller.level())
+                    (replica.map_or(BOOTSTRAP_INCARNATION, |replica| replica.incarnation), known.collect(), controller.cluster_version())
                 });
-                Joined::In { cluster_id: self.home.identity.cluster_id.clone(), controller, peers, level }
+                JoinOutcome::In { cluster_id: self.home.identity.cluster_id.clone(), controller, peers, level }
             }
-            Err(ChangeError::Refused(refusal)) => Joined::Refused(refusal.message),
-            Err(error) => Joined::Unavailable(error.to_string()),
+            Err(ChangeError::Refused(refusal)) => JoinOutcome::Refused(refusal.message),
+            Err(error) => JoinOutcome::Unavailable(error.to_string()),
         }
     }
 
@@ -389,7 +389,7 @@ impl Membership {
     }
 
     /// Updates the node's peers with the broker addresses that have changed in the cluster metadata since the last call.
-    pub(super) fn meet_all(&self) {
+    pub(super) fn refresh_peers(&self) {
         let node = &self.node;
         let known: Vec<Peer> = self.controller.read(|controller| {
             let others = controller.brokers().filter(|(id, _)| *id != self.broker);
@@ -420,7 +420,7 @@ impl Membership {
     /// Announces this broker's address to all seeds and known peers, and adds the peers that they report.
     ///
     /// Fails only if retrying cannot help: this broker was removed or replaced, or all responses come from another cluster.
-    async fn introduce(&self, port: &Port, waiting: &mut Waiting) -> Result<(), BrokerError> {
+    async fn introduce(&self, port: &InterBrokerPort, waiting: &mut WaitLogger) -> Result<(), BrokerError> {
         let node = &self.node;
         let me = port.handler.me();
         let mut addresses: Vec<String> = me.seeds.clone();
@@ -444,11 +444,11 @@ impl Membership {
                     if hello.removed {
                         return Err(self.removed());
                     }
-                    port.handler.meet(&hello.me);
+                    port.handler.check_and_add_peer(&hello.me);
                     heard_of.extend(hello.peers);
                 }
                 Ok(_) => {}
-                Err(error) => waiting.unreachable(address, &error.to_string()),
+                Err(error) => waiting.log_unreachable(address, &error.to_string()),
             }
         }
 
@@ -488,13 +488,13 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if the cluster has removed or replaced this broker, or if the seeds belong to another cluster.
-    pub(super) async fn register(&self, port: &Port, listeners: &Listeners) -> Result<(), BrokerError> {
-        let mut waiting = Waiting::default();
+    pub(super) async fn register(&self, port: &InterBrokerPort, listeners: &Listeners) -> Result<(), BrokerError> {
+        let mut waiting = WaitLogger::default();
         let directory = DirectoryId(self.home.identity.directory());
         loop {
             self.introduce(port, &mut waiting).await?;
             if self.controller.catch_up().await {
-                self.meet_all();
+                self.refresh_peers();
                 let known = self.controller.read(|controller| controller.broker(self.broker).map(|it| it.directory));
                 match known {
                     Some(known) if known != directory => return Err(self.superseded()),
@@ -503,30 +503,30 @@ impl Membership {
                 }
 
                 // A directory restored from a backup may have an older format than the cluster version.
-                let level = self.controller.read(Controller::level);
-                if level > Level::FIRST {
-                    self.make_ready(level).await.map_err(BrokerError::Cluster)?;
+                let level = self.controller.read(ClusterMetadata::cluster_version);
+                if level > ClusterVersion::FIRST {
+                    self.upgrade_data_dir(level).await.map_err(BrokerError::Cluster)?;
                 }
 
                 let endpoints = self.endpoints();
-                let join = |controller: &Controller| {
+                let join = |controller: &ClusterMetadata| {
                     let mut records = controller.decide_join(self.broker, directory, &endpoints).records;
-                    records.extend(listeners.decide(controller, self.broker)?);
+                    records.extend(listeners.registration_record(controller, self.broker)?);
                     Ok((records, ()))
                 };
                 match self.controller.change(join).await {
                     Ok(()) => return Ok(()),
                     Err(ChangeError::Refused(why)) => return Err(BrokerError::Cluster(why)),
-                    Err(error) => waiting.say(&error.to_string()),
+                    Err(error) => waiting.log_reason(&error.to_string()),
                 }
             } else {
                 let why = match self.controller.leader() {
                     None => "the controller has no leader: a majority of its voters must be online",
                     Some(_) => "the controller leader is not responding",
                 };
-                waiting.say(why);
+                waiting.log_reason(why);
             }
-            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+            tokio::time::sleep(SEED_POLL_INTERVAL).await;
         }
     }
 }

@@ -13,14 +13,14 @@ use super::tasks::stopped;
 use crate::admin::Health;
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::metrics::{Metrics, Origin, otlp};
+use crate::metrics::{Metrics, MetricsOrigin, otlp};
 use crate::security::{Collector, Security};
 
-struct Pusher {
+struct OtlpExporter {
     collector: Arc<Collector>,
     health: Arc<dyn Health>,
     metrics: Arc<Metrics>,
-    origin: Origin,
+    origin: MetricsOrigin,
     clock: Arc<dyn Clock>,
 }
 
@@ -34,7 +34,7 @@ pub(super) fn start(
 ) {
     let Partitions { metrics, clock, tasks, .. } = partitions;
     let (Some(collector), Some(origin)) = (security.collector.clone(), metrics.origin().cloned()) else { return };
-    let pusher = Pusher { collector, health, metrics: Arc::clone(metrics), origin, clock: Arc::clone(clock) };
+    let pusher = OtlpExporter { collector, health, metrics: Arc::clone(metrics), origin, clock: Arc::clone(clock) };
     let every = Duration::from_secs(config.admin.otlp_seconds.max(1));
     tasks.spawn(async move {
         tokio::select! {
@@ -45,7 +45,7 @@ pub(super) fn start(
     });
 }
 
-impl Pusher {
+impl OtlpExporter {
     async fn run(&self, every: Duration) {
         let (mut ticks, mut has_failed, host) = (interval(every), false, self.collector.host());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

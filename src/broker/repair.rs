@@ -5,21 +5,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::identity::{IdentityError, inspect, replace_life, uses_wal};
+use super::identity::{IdentityError, inspect, replace_run_record, uses_wal};
 use super::wal;
 use crate::flaws::Flaws;
 use crate::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, TopicId};
 use crate::log::disk::Disk;
 use crate::log::entry::RaftEntryKind;
 use crate::log::journal::{GroupState, JOURNAL, Journal, JournalError};
-use crate::log::repair::{Examined, examine};
+use crate::log::repair::{ExaminedLog, examine};
 use crate::log::{Hole, LogError, TOPICS};
-use crate::machine::controller::Controller;
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::controller::ClusterMetadata;
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 
 /// The options of a repair: which logs to check, and whether to modify them.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
+pub struct RepairOptions {
     /// The name or id of the topic to check. `None` checks all topics and the controller.
     pub topic: Option<String>,
     /// The partition to check. `None` checks all partitions of the topic.
@@ -30,13 +30,13 @@ pub struct Wanted {
 
 /// The problems found in a data directory and the repairs applied.
 #[derive(Debug, Default)]
-pub struct Report {
+pub struct RepairReport {
     /// The problems that cannot be repaired automatically, each with advice for the operator.
     pub problems: Vec<String>,
     /// The repairs applied to files other than the partition logs.
     pub done: Vec<String>,
     /// The logs that contain corrupt ranges.
-    pub damaged: Vec<Damaged>,
+    pub damaged: Vec<CorruptLog>,
     /// The number of logs read.
     pub logs: usize,
     /// The number of bytes read.
@@ -47,7 +47,7 @@ pub struct Report {
 
 /// A log that contains corrupt ranges.
 #[derive(Debug)]
-pub struct Damaged {
+pub struct CorruptLog {
     /// The partition that the log belongs to.
     pub id: PartitionId,
     /// The topic name, if it is found in the controller log.
@@ -65,7 +65,7 @@ pub enum RepairError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The journal is unreadable, so there is no record of which entries are durable.
-    #[error("{what}: restore it from a backup; the logs cannot be checked without its votes, checkpoints and flushed marks", what = journal(.0))]
+    #[error("{what}: restore it from a backup; the logs cannot be checked without its votes, checkpoints and flushed marks", what = describe_journal_error(.0))]
     Journal(JournalError),
     /// There is no such topic or partition.
     #[error("there is no {0}")]
@@ -80,7 +80,7 @@ pub enum RepairError {
     },
 }
 
-fn journal(error: &JournalError) -> String {
+fn describe_journal_error(error: &JournalError) -> String {
     match error {
         JournalError::Missing => format!("{JOURNAL} is missing"),
         JournalError::Damaged { position } => {
@@ -96,11 +96,11 @@ fn journal(error: &JournalError) -> String {
 ///
 /// # Errors
 /// Fails if a broker is running on the directory, the journal is unreadable, or a disk operation fails.
-pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairError> {
+pub fn repair(disk: &Arc<dyn Disk>, wanted: &RepairOptions) -> Result<RepairReport, RepairError> {
     let inspected = inspect(disk)?;
-    let mut report = Report { problems: inspected.problems, ..Report::default() };
+    let mut report = RepairReport { problems: inspected.problems, ..RepairReport::default() };
     if inspected.life_is_damaged && wanted.apply {
-        let aside = replace_life(disk)?;
+        let aside = replace_run_record(disk)?;
         report.done.push(format!(
             "life.toml is corrupt and was saved as {aside}; the next start will run crash recovery"
         ));
@@ -110,7 +110,7 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairErr
 
     // Do not apply repairs without a readable identity, because entries that appear to be missing may still be in the WAL.
     let has_wal = uses_wal(disk);
-    let wanted = &Wanted { apply: wanted.apply && has_wal.is_ok(), ..wanted.clone() };
+    let wanted = &RepairOptions { apply: wanted.apply && has_wal.is_ok(), ..wanted.clone() };
     if has_wal.unwrap_or(false) {
         let journal = Journal::open(Arc::clone(disk)).map_err(RepairError::Journal)?;
         let replayed = wal::replay(disk, &journal, Flaws::NONE)?;
@@ -124,8 +124,8 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairErr
         examine(disk.as_ref(), state(id), id).map_err(|source| failed(&format!("read the log of {id}"), source))
     };
     let controller = examined(PartitionId::CONTROLLER)?;
-    let topics = fold(&controller, state(PartitionId::CONTROLLER))?;
-    let chosen = choose(disk, &topics, wanted)?;
+    let topics = replay_controller_log(&controller, state(PartitionId::CONTROLLER))?;
+    let chosen = select_partitions(disk, &topics, wanted)?;
 
     // Corrupt ranges of a replicated log may still be recoverable from other replicas, so discard them only if the operator names the topic.
     let by_others = |id: PartitionId| match id {
@@ -135,10 +135,10 @@ pub fn repair(disk: &Arc<dyn Disk>, wanted: &Wanted) -> Result<Report, RepairErr
     let by_others = |id: PartitionId| wanted.topic.is_none() && by_others(id);
     if wanted.topic.is_none() {
         let (id, mended) = (PartitionId::CONTROLLER, by_others(PartitionId::CONTROLLER));
-        look(disk, &mut report, (id, None), controller, (wanted.apply, mended))?;
+        check_and_repair_log(disk, &mut report, (id, None), controller, (wanted.apply, mended))?;
     }
     for (id, name) in chosen {
-        look(disk, &mut report, (id, name), examined(id)?, (wanted.apply, by_others(id)))?;
+        check_and_repair_log(disk, &mut report, (id, name), examined(id)?, (wanted.apply, by_others(id)))?;
     }
     Ok(report)
 }
@@ -148,11 +148,11 @@ fn failed(doing: &str, source: LogError) -> RepairError {
 }
 
 /// Adds an examined log to the report. If `apply` is set, also removes its corrupt ranges, unless that is unsafe or other replicas can repair them.
-fn look(
+fn check_and_repair_log(
     disk: &Arc<dyn Disk>,
-    report: &mut Report,
+    report: &mut RepairReport,
     (id, topic): (PartitionId, Option<String>),
-    examined: Examined,
+    examined: ExaminedLog,
     (apply, by_others): (bool, bool),
 ) -> Result<(), RepairError> {
     report.logs += 1;
@@ -166,7 +166,7 @@ fn look(
             "the log of {id} has other replicas: start the broker to repair it from them; if none of them has the \
              data, name the topic with --topic"
         )),
-        false => refusal(id, &examined)?,
+        false => unsafe_repair_reason(id, &examined)?,
     };
     let repaired = apply && refused.is_none();
     report.untouched |= refused.is_none() && !apply;
@@ -177,14 +177,14 @@ fn look(
         false => vec![None; examined.holes.len()],
     };
     let holes = examined.holes.into_iter().zip(kept).collect();
-    report.damaged.push(Damaged { id, topic, holes, repaired });
+    report.damaged.push(CorruptLog { id, topic, holes, repaired });
     Ok(())
 }
 
 /// Returns the reason if it is unsafe to repair a log.
-fn refusal(id: PartitionId, examined: &Examined) -> Result<Option<String>, RepairError> {
+fn unsafe_repair_reason(id: PartitionId, examined: &ExaminedLog) -> Result<Option<String>, RepairError> {
     if id == PartitionId::CONTROLLER {
-        return Ok(examined.behind_checkpoint().map(|hole| {
+        return Ok(examined.first_hole_after_checkpoint().map(|hole| {
             format!(
                 "{}: the controller log is corrupt after its last checkpoint, and the lost entries may have created a \
                  topic: restore the data directory from a backup",
@@ -198,18 +198,18 @@ fn refusal(id: PartitionId, examined: &Examined) -> Result<Option<String>, Repai
 }
 
 /// Rebuilds the controller state from the last checkpoint and the readable log entries after it.
-pub(super) fn fold(examined: &Examined, group: &GroupState) -> Result<Controller, RepairError> {
+pub(super) fn replay_controller_log(examined: &ExaminedLog, group: &GroupState) -> Result<ClusterMetadata, RepairError> {
     let (mut controller, from) = match group.checkpoint() {
-        Some(checkpoint) => match Controller::restore(&checkpoint.machine) {
+        Some(checkpoint) => match ClusterMetadata::restore(&checkpoint.machine) {
             Ok(controller) => (controller, checkpoint.id.index.next()),
-            Err(_) => return Ok(Controller::default()),
+            Err(_) => return Ok(ClusterMetadata::default()),
         },
-        None => (Controller::default(), RaftIndex(0)),
+        None => (ClusterMetadata::default(), RaftIndex(0)),
     };
     let apply = |id: LogId, kind, body: bytes::Bytes| {
         if kind == RaftEntryKind::Command {
             // An entry that cannot be decoded is skipped.
-            drop(controller.apply(Committed { id, payload: Payload::Command(&body) }));
+            drop(controller.apply(CommittedEntry { id, payload: Payload::Command(&body) }));
         }
     };
     let read = examined.raft_entries(from, apply);
@@ -218,19 +218,19 @@ pub(super) fn fold(examined: &Examined, group: &GroupState) -> Result<Controller
 }
 
 /// Returns the partitions selected by `wanted` that have files in the data directory, with their topic names.
-fn choose(
+fn select_partitions(
     disk: &Arc<dyn Disk>,
-    controller: &Controller,
-    wanted: &Wanted,
+    controller: &ClusterMetadata,
+    wanted: &RepairOptions,
 ) -> Result<BTreeMap<PartitionId, Option<String>>, RepairError> {
     let mut chosen = BTreeMap::new();
-    for topic in names(disk, TOPICS)? {
+    for topic in list_subdirectories(disk, TOPICS)? {
         let Some(id) = TopicId::parse(&topic).filter(|id| *id != TopicId::CONTROLLER) else { continue };
         let name = controller.topic_by_id(id).map(|topic| topic.name.clone());
         if wanted.topic.as_ref().is_some_and(|wanted| Some(wanted) != name.as_ref() && *wanted != topic) {
             continue;
         }
-        for partition in names(disk, &format!("{TOPICS}/{topic}"))? {
+        for partition in list_subdirectories(disk, &format!("{TOPICS}/{topic}"))? {
             let Some(partition) =
                 partition.parse().ok().filter(|number| wanted.partition.is_none_or(|it| it == *number))
             else {
@@ -248,7 +248,7 @@ fn choose(
     }
 }
 
-fn names(disk: &Arc<dyn Disk>, dir: &str) -> Result<Vec<String>, RepairError> {
+fn list_subdirectories(disk: &Arc<dyn Disk>, dir: &str) -> Result<Vec<String>, RepairError> {
     match disk.list(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(failed(&format!("list {dir}"), error.into())),

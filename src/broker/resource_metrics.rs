@@ -10,15 +10,15 @@ use tokio::time::timeout;
 
 use super::partitions::Partitions;
 use crate::log::disk::{Disk, Lane};
-use crate::metrics::{DiskFigures, Metrics, ProcessFigures};
+use crate::metrics::{DiskStats, Metrics, ProcessStats};
 use crate::raft::blocking::on_disk;
 use crate::replica::ReplicaSet;
 
 /// The timeout for collecting the values. On timeout, the previous values are exported, so that a hung disk cannot block `/metrics`.
-const PATIENCE: Duration = Duration::from_secs(2);
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects the broker's disk and process resource usage.
-pub(super) struct ResourceCounter {
+pub(super) struct ResourceMetricsCollector {
     disk: Arc<dyn Disk>,
     replicas: Arc<ReplicaSet>,
     metrics: Arc<Metrics>,
@@ -26,7 +26,7 @@ pub(super) struct ResourceCounter {
     turn: Arc<Mutex<()>>,
 }
 
-impl ResourceCounter {
+impl ResourceMetricsCollector {
     pub(super) fn of(partitions: &Partitions) -> Self {
         let Partitions { disk, replicas, metrics, .. } = partitions;
         Self {
@@ -38,8 +38,8 @@ impl ResourceCounter {
     }
 
     pub(super) async fn count(&self) {
-        let process = timeout(PATIENCE, tokio::task::spawn_blocking(read_process));
-        if let (Ok(Ok(Some(figures))), _) = tokio::join!(process, timeout(PATIENCE, self.count_disk())) {
+        let process = timeout(COLLECT_TIMEOUT, tokio::task::spawn_blocking(read_process));
+        if let (Ok(Ok(Some(figures))), _) = tokio::join!(process, timeout(COLLECT_TIMEOUT, self.count_disk())) {
             self.metrics.show_process(figures);
         }
     }
@@ -59,9 +59,9 @@ impl ResourceCounter {
     }
 }
 
-fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskFigures> {
+fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskStats> {
     let space = disk.space().ok()?;
-    let mut figures = DiskFigures { size_bytes: space.total_bytes, free_bytes: space.free_bytes, ..Default::default() };
+    let mut figures = DiskStats { size_bytes: space.total_bytes, free_bytes: space.free_bytes, ..Default::default() };
     for replica in replicas.open() {
         let log = replica.log();
         figures.log_bytes += log.size_bytes();
@@ -71,7 +71,7 @@ fn read_disk(disk: &dyn Disk, replicas: &ReplicaSet) -> Option<DiskFigures> {
 }
 
 /// Reads the process statistics. Returns `None` on systems without Linux's `/proc`.
-fn read_process() -> Option<ProcessFigures> {
+fn read_process() -> Option<ProcessStats> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let number = |name: &str| -> Option<u64> {
         status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
@@ -81,7 +81,7 @@ fn read_process() -> Option<ProcessFigures> {
     // Subtract the descriptor that is used to list the directory.
     let open_files = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1);
     let ticks = cpu_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
-    Some(ProcessFigures {
+    Some(ProcessStats {
         cpu: Duration::from_millis((ticks * 1000).checked_div(rustix::param::clock_ticks_per_second())?),
         resident_bytes,
         // Some sandbox kernels do not report anonymous pages separately.

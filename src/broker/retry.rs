@@ -8,12 +8,12 @@ use tokio::time::Instant;
 
 /// The backoff before a failed operation is retried.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RetryPause {
+pub(crate) struct RetryBackoff {
     pub(crate) length: Duration,
     pub(crate) until: Instant,
 }
 
-impl RetryPause {
+impl RetryBackoff {
     /// Returns a backoff that starts at `now` and is twice as long as `last`, clamped to `limits`.
     pub(crate) fn after(last: Option<Self>, limits: RangeInclusive<Duration>, now: Instant) -> Self {
         let longer = last.map_or(Duration::ZERO, |last| last.length * 2);
@@ -28,7 +28,7 @@ pub(crate) struct LoggedReason(String);
 
 impl LoggedReason {
     /// Returns whether `reason` differs from the last one and should be logged, and remembers it.
-    pub(crate) fn is_news(&mut self, reason: &str) -> bool {
+    pub(crate) fn should_log(&mut self, reason: &str) -> bool {
         let is_news = self.0 != reason;
         if is_news {
             reason.clone_into(&mut self.0);
@@ -38,30 +38,30 @@ impl LoggedReason {
 }
 
 /// How long a background task waits for one partition, which may have lost its quorum or run out of disk space.
-pub(crate) const STEP_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a broker repeats the log message that says what it is waiting for.
-const SAY_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Logs why a starting broker is waiting for the cluster, whenever the reason changes and every few seconds.
 #[derive(Default)]
-pub(super) struct Waiting {
+pub(super) struct WaitLogger {
     logged: LoggedReason,
     at: Option<Instant>,
     /// The last logged connection error for each address.
     causes: BTreeMap<String, LoggedReason>,
 }
 
-impl Waiting {
+impl WaitLogger {
     /// Logs why a seed or a known broker is unreachable, when the cause changes.
-    pub(super) fn unreachable(&mut self, address: &str, cause: &str) {
-        if self.causes.entry(address.to_owned()).or_default().is_news(cause) {
+    pub(super) fn log_unreachable(&mut self, address: &str, cause: &str) {
+        if self.causes.entry(address.to_owned()).or_default().should_log(cause) {
             tracing::info!(address, cause, "a broker is unreachable");
         }
     }
 
-    pub(super) fn say(&mut self, why: &str) {
-        if self.logged.is_news(why) || self.at.is_none_or(|at| at.elapsed() > SAY_AGAIN_AFTER) {
+    pub(super) fn log_reason(&mut self, why: &str) {
+        if self.logged.should_log(why) || self.at.is_none_or(|at| at.elapsed() > LOG_REPEAT_INTERVAL) {
             tracing::info!(why, "waiting for the cluster");
             self.at = Some(Instant::now());
         }

@@ -10,13 +10,13 @@ use crate::log::set_aside::remove_expired;
 use crate::raft::blocking::on_disk;
 
 /// The maximum interval between sweeps. A sweep lists every partition directory, so it runs rarely unless `broker.set_aside_seconds` is small.
-const SWEEP_EVERY_MAX: Duration = Duration::from_secs(3_600);
-const FIRST_SWEEP_AFTER_MAX: Duration = Duration::from_secs(30);
+const SWEEP_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+const FIRST_SWEEP_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// Deletes expired set-aside files periodically until the future is dropped.
 pub(super) async fn run(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, kept_seconds: u32) {
-    let every = Duration::from_secs((kept_seconds / 10).max(1).into()).min(SWEEP_EVERY_MAX);
-    let mut pause = every.min(FIRST_SWEEP_AFTER_MAX);
+    let every = Duration::from_secs((kept_seconds / 10).max(1).into()).min(SWEEP_INTERVAL_MAX);
+    let mut pause = every.min(FIRST_SWEEP_DELAY_MAX);
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, every)).await;
         let (swept, before) = (Arc::clone(&disk), Timestamp(clock.now().0 - i64::from(kept_seconds) * 1000));

@@ -17,7 +17,7 @@ impl Tasks {
     }
 
     /// Cancels all tasks and waits until they have ended.
-    pub(super) async fn end(&self) {
+    pub(super) async fn shutdown(&self) {
         let mut tasks = std::mem::take(&mut *self.0.lock());
         tasks.shutdown().await;
     }

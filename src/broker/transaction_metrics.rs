@@ -11,42 +11,42 @@ use tokio::time::{Duration, Instant, timeout};
 
 use crate::coordinator::Transactions;
 use crate::ids::{Offset, PartitionId};
-use crate::metrics::{Metrics, TransactionFigures};
+use crate::metrics::{Metrics, TransactionStats};
 use crate::replica::ReplicaSet;
 
 /// How long to wait for a coordinator's counts. On timeout, its previous counts are exported.
-const PATIENCE: Duration = Duration::from_secs(2);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects the transaction metrics.
-pub(super) struct TransactionCounter {
+pub(super) struct TransactionMetricsCollector {
     pub(super) transactions: Arc<Transactions>,
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) last: Mutex<Seen>,
+    pub(super) last: Mutex<ScrapeState>,
 }
 
 /// The state carried from one scrape to the next.
 #[derive(Default)]
-pub(super) struct Seen {
-    coordinators: BTreeMap<PartitionId, Census>,
+pub(super) struct ScrapeState {
+    coordinators: BTreeMap<PartitionId, TransactionCounts>,
     /// The time at which each partition's oldest open transaction was first seen to be the oldest.
     held: BTreeMap<(PartitionId, Offset), Instant>,
 }
 
 /// The transaction counts of one coordinator.
-struct Census {
+struct TransactionCounts {
     at: Instant,
     ids: usize,
     open: usize,
     oldest_age: Option<Duration>,
 }
 
-impl TransactionCounter {
+impl TransactionMetricsCollector {
     pub(super) async fn count(&self) {
         let mut last = self.last.lock().await;
-        let (mut seen, mut figures) = (Seen::default(), TransactionFigures::default());
+        let (mut seen, mut figures) = (ScrapeState::default(), TransactionStats::default());
         let ids = self.transactions.coordinators.ids().into_iter();
-        let asked: JoinSet<_> = ids.map(|id| ask(Arc::clone(&self.transactions), id)).collect();
+        let asked: JoinSet<_> = ids.map(|id| query_coordinator(Arc::clone(&self.transactions), id)).collect();
         for (id, counted) in asked.join_all().await {
             let Some(census) = counted.or_else(|| last.coordinators.remove(&id)) else { continue };
             figures.ids += census.ids;
@@ -74,12 +74,12 @@ impl TransactionCounter {
     }
 }
 
-async fn ask(transactions: Arc<Transactions>, id: PartitionId) -> (PartitionId, Option<Census>) {
+async fn query_coordinator(transactions: Arc<Transactions>, id: PartitionId) -> (PartitionId, Option<TransactionCounts>) {
     let counted = transactions.coordinators.inspect(id, |turn| {
         let began = turn.shard.open().filter_map(|transaction| transaction.began).min();
         let age_ms = began.map(|began| u64::try_from(turn.now.wall.0.saturating_sub(began.0)).unwrap_or(0));
         let (ids, open) = (turn.shard.all().len(), turn.shard.open().count());
-        Census { at: Instant::now(), ids, open, oldest_age: age_ms.map(Duration::from_millis) }
+        TransactionCounts { at: Instant::now(), ids, open, oldest_age: age_ms.map(Duration::from_millis) }
     });
-    (id, timeout(PATIENCE, counted).await.ok().and_then(Result::ok))
+    (id, timeout(COUNT_TIMEOUT, counted).await.ok().and_then(Result::ok))
 }

@@ -6,27 +6,27 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::identity::{self, Identity, IdentityError};
-use super::repair::fold;
+use super::repair::replay_controller_log;
 use super::wal;
 use crate::flaws::Flaws;
 use crate::ids::{BrokerId, Incarnation, LogId, PartitionId, RaftIndex, ReplicaId};
 use crate::log::disk::Disk;
 use crate::log::entry::RaftEntryKind;
 use crate::log::journal::{GroupState, Journal, JournalError};
-use crate::log::repair::{Examined, examine};
-use crate::log::{Log, LogConfig, LogError, OpenAfter};
-use crate::machine::Machine as _;
-use crate::machine::controller::brokers::FOUNDER;
-use crate::machine::controller::{Controller, record};
-use crate::machine::{Committed, Payload};
+use crate::log::repair::{ExaminedLog, examine};
+use crate::log::{Log, LogConfig, LogError, PreviousShutdown};
+use crate::machine::StateMachine as _;
+use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
+use crate::machine::controller::{ClusterMetadata, record};
+use crate::machine::{CommittedEntry, Payload};
 use crate::raft::unclean_recovery::{logged_voters, recover_as_only_voter, stored_voters};
 
 /// A topic name and partition number.
-pub type Named = (String, i32);
+pub type NamedPartition = (String, i32);
 
 /// The planned or completed effects of an unsafe recovery.
 #[derive(Debug)]
-pub struct Plan {
+pub struct RecoveryPlan {
     /// The broker that owns the data directory.
     pub me: BrokerId,
     /// The cluster's id.
@@ -40,9 +40,9 @@ pub struct Plan {
     /// The number of partitions that keep their quorum.
     pub whole: usize,
     /// The partitions that need unclean recovery, each with the brokers that have a surviving replica.
-    pub recovered: Vec<(Named, Vec<BrokerId>)>,
+    pub recovered: Vec<(NamedPartition, Vec<BrokerId>)>,
     /// Partitions without a surviving replica.
-    pub gone: Vec<Named>,
+    pub gone: Vec<NamedPartition>,
 }
 
 /// An error that prevents an unsafe recovery.
@@ -73,7 +73,7 @@ fn refuse<T>(why: impl Into<String>) -> Result<T, RecoverError> {
 ///
 /// # Errors
 /// Fails if a broker is running on the directory, the directory is corrupt, no recovery is needed, or a disk operation fails.
-pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> Result<Plan, RecoverError> {
+pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> Result<RecoveryPlan, RecoverError> {
     let inspected = identity::inspect(disk)?;
     if let Some(problem) = inspected.problems.first() {
         return refuse(problem.clone());
@@ -87,14 +87,14 @@ pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> R
     let unknown = GroupState::default();
     let group = journal.get(&PartitionId::CONTROLLER).unwrap_or(&unknown);
     let examined = examine(disk.as_ref(), group, PartitionId::CONTROLLER)?;
-    if let Some(hole) = examined.behind_checkpoint() {
+    if let Some(hole) = examined.first_hole_after_checkpoint() {
         return refuse(format!(
             "{}: the unreadable entries may have created a topic; use another surviving broker, or restore the data directory from a backup",
             hole.damage
         ));
     }
 
-    let controller = fold(&examined, group).map_err(|error| RecoverError::Refused(error.to_string()))?;
+    let controller = replay_controller_log(&examined, group).map_err(|error| RecoverError::Refused(error.to_string()))?;
     let voters = voters(&examined, group)?;
     let plan = plan(&controller, &identity, examined.last(), (lost, &voters))?;
     if !apply {
@@ -106,7 +106,7 @@ pub fn unsafe_recover(disk: &Arc<dyn Disk>, lost: &[BrokerId], apply: bool) -> R
 }
 
 /// Returns the controller voters according to this log. There are two sets during a joint-consensus change.
-fn voters(examined: &Examined, group: &GroupState) -> Result<Vec<BTreeSet<ReplicaId>>, RecoverError> {
+fn voters(examined: &ExaminedLog, group: &GroupState) -> Result<Vec<BTreeSet<ReplicaId>>, RecoverError> {
     let checkpoint = group.checkpoint();
     let mut newest = checkpoint.map(|checkpoint| stored_voters(&checkpoint.membership)).transpose()?;
     let from = checkpoint.map_or(RaftIndex(0), |checkpoint| checkpoint.id.index.next());
@@ -124,11 +124,11 @@ fn voters(examined: &Examined, group: &GroupState) -> Result<Vec<BTreeSet<Replic
 }
 
 fn plan(
-    controller: &Controller,
+    controller: &ClusterMetadata,
     identity: &Identity,
     last: Option<LogId>,
     (lost, voters): (&[BrokerId], &[BTreeSet<ReplicaId>]),
-) -> Result<Plan, RecoverError> {
+) -> Result<RecoveryPlan, RecoverError> {
     let me = BrokerId(identity.broker_id);
     let known: BTreeSet<BrokerId> = controller.brokers().map(|(id, _)| id).collect();
     if known.is_empty() {
@@ -165,7 +165,7 @@ fn plan(
     let mut after = controller.clone();
     let new = ReplicaId { broker: me, incarnation: Incarnation(u64::MAX - 1) };
     let lost: Vec<BrokerId> = lost.into_iter().collect();
-    fold_in(&mut after, &record::encode_entry(&controller.decide_lost(&lost, new)))?;
+    apply_entry(&mut after, &record::encode_entry(&controller.decide_lost(&lost, new)))?;
     let named = |id: PartitionId| {
         let topic = after.topic_by_id(id.topic).map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
         (topic, id.partition.0)
@@ -179,30 +179,30 @@ fn plan(
     }
     let whole = after.partition_count() - refounded.len() - gone.len();
     let cluster_id = identity.cluster_id.clone();
-    Ok(Plan { me, cluster_id, last, lost, left, whole, recovered: refounded, gone })
+    Ok(RecoveryPlan { me, cluster_id, last, lost, left, whole, recovered: refounded, gone })
 }
 
-fn fold_in(controller: &mut Controller, entry: &[u8]) -> Result<(), RecoverError> {
+fn apply_entry(controller: &mut ClusterMetadata, entry: &[u8]) -> Result<(), RecoverError> {
     let id = LogId { term: crate::ids::Term(0), index: controller.version().next() };
-    let folded = controller.apply(Committed { id, payload: Payload::Command(entry) });
+    let folded = controller.apply(CommittedEntry { id, payload: Payload::Command(entry) });
     folded.map_err(|error| RecoverError::Refused(error.to_string()))
 }
 
 fn recover(
     disk: &Arc<dyn Disk>,
     identity: &Identity,
-    controller: &Controller,
-    plan: &Plan,
+    controller: &ClusterMetadata,
+    plan: &RecoveryPlan,
 ) -> Result<(), RecoverError> {
     let journal = Journal::open(Arc::clone(disk))?;
     let config = LogConfig { segment_bytes: super::partitions::open::CONTROLLER_SEGMENT_BYTES, ..LogConfig::default() };
-    let how = OpenAfter { clean: false };
+    let how = PreviousShutdown { clean: false };
     let (log, recovered) = Log::open(Arc::clone(disk), Arc::clone(&journal), PartitionId::CONTROLLER, config, how)?;
     if recovered.forgotten || !log.damage().is_empty() {
         return refuse("the controller log in this directory is corrupt: use another surviving broker");
     }
 
-    let next = controller.next_incarnation().max(FOUNDER.next()).0;
+    let next = controller.next_incarnation().max(BOOTSTRAP_INCARNATION.next()).0;
     let incarnation = Incarnation(next.max(identity.controller_incarnation + 1));
     let me = ReplicaId { broker: plan.me, incarnation };
     let records = record::encode_entry(&controller.decide_lost(&plan.lost, me));

@@ -5,11 +5,11 @@ use std::sync::{Arc, Weak};
 
 use futures::future::join_all;
 
-use super::membership::{ClusterHandler, Membership, Port};
+use super::membership::{ClusterHandler, Membership, InterBrokerPort};
 use crate::cluster::{Introduction, calls};
 use crate::ids::BrokerId;
 use crate::log::disk::Lane;
-use crate::machine::controller::{Broker, Controller, DirectoryId, Level, Refusal};
+use crate::machine::controller::{Broker, ClusterMetadata, DirectoryId, ClusterVersion, ControllerError};
 use crate::net::BoxFuture;
 use crate::raft::blocking::on_disk;
 use crate::server::Upgrade;
@@ -22,18 +22,18 @@ pub(super) struct Upgrader {
 }
 
 /// A registered broker and its inter-broker address.
-struct Known {
+struct RegisteredBroker {
     id: BrokerId,
     directory: DirectoryId,
     address: String,
 }
 
 impl Upgrader {
-    pub(super) fn new(membership: &Arc<Membership>, port: Option<&Port>) -> Arc<Self> {
+    pub(super) fn new(membership: &Arc<Membership>, port: Option<&InterBrokerPort>) -> Arc<Self> {
         Arc::new(Self { membership: Arc::downgrade(membership), handler: port.map(|port| Arc::clone(&port.handler)) })
     }
 
-    async fn raise(&self, membership: &Membership, to: Level, only_ask: bool) -> Result<(), String> {
+    async fn raise_cluster_version(&self, membership: &Membership, to: ClusterVersion, only_ask: bool) -> Result<(), String> {
         if !membership.controller.catch_up_soon().await {
             return Err("the controller has no leader, or the leader is not responding: try again".to_owned());
         }
@@ -42,39 +42,39 @@ impl Upgrader {
                 broker.endpoints.as_ref().map(|endpoints| endpoints.cluster.clone()).unwrap_or_default()
             };
             let known =
-                |(id, broker): (BrokerId, &Broker)| Known { id, directory: broker.directory, address: address(broker) };
-            (controller.level(), controller.brokers().map(known).collect::<Vec<_>>())
+                |(id, broker): (BrokerId, &Broker)| RegisteredBroker { id, directory: broker.directory, address: address(broker) };
+            (controller.cluster_version(), controller.brokers().map(known).collect::<Vec<_>>())
         });
         if level >= to {
             return Ok(());
         }
-        membership.controller.read(|controller| controller.check_level(to)).map_err(|refusal| refusal.message)?;
+        membership.controller.read(|controller| controller.check_upgrade(to)).map_err(|refusal| refusal.message)?;
 
-        let others: Vec<&Known> = known.iter().filter(|broker| broker.id != membership.broker).collect();
+        let others: Vec<&RegisteredBroker> = known.iter().filter(|broker| broker.id != membership.broker).collect();
         // Check that every broker supports the target version first, because older releases do not implement the RPCs below.
         if !others.is_empty() {
             let me =
                 self.handler.as_ref().ok_or("cannot contact the other brokers: cluster.seeds is not set")?.me();
-            all(others.iter().map(|broker| ask(membership, &me, broker, to))).await?;
+            try_all(others.iter().map(|broker| check_supports_version(membership, &me, broker, to))).await?;
         }
         if only_ask {
             return Ok(());
         }
 
-        membership.make_ready(to).await?;
+        membership.upgrade_data_dir(to).await?;
         let cluster = &membership.home.identity.cluster_id;
-        let make_ready = |broker: &&Known| {
+        let make_ready = |broker: &&RegisteredBroker| {
             let (id, address, directory) = (broker.id, broker.address.clone(), broker.directory);
             async move {
                 let made = calls::make_ready(&membership.network, &address, cluster, directory, to).await;
                 made.map_err(|error| format!("broker {id} could not upgrade its data directory: {error}"))
             }
         };
-        all(others.iter().map(make_ready)).await?;
+        try_all(others.iter().map(make_ready)).await?;
 
         let ready: BTreeMap<_, _> = known.iter().map(|broker| (broker.id, broker.directory)).collect();
-        let decide = |controller: &Controller| Ok((controller.decide_level(to, &ready)?, ()));
-        let raised = membership.controller.change::<_, Refusal>(decide).await;
+        let decide = |controller: &ClusterMetadata| Ok((controller.decide_upgrade(to, &ready)?, ()));
+        let raised = membership.controller.change::<_, ControllerError>(decide).await;
         raised.map_err(|error| error.to_string())?;
         tracing::info!(level = to.0, "raised the cluster version");
         Ok(())
@@ -82,12 +82,12 @@ impl Upgrader {
 }
 
 /// Waits for all steps. Returns the error of the first that failed.
-async fn all(steps: impl Iterator<Item = impl Future<Output = Result<(), String>>>) -> Result<(), String> {
+async fn try_all(steps: impl Iterator<Item = impl Future<Output = Result<(), String>>>) -> Result<(), String> {
     join_all(steps).await.into_iter().collect()
 }
 
 /// Checks that a broker is reachable and supports the cluster version `to`.
-async fn ask(membership: &Membership, me: &Introduction, broker: &Known, to: Level) -> Result<(), String> {
+async fn check_supports_version(membership: &Membership, me: &Introduction, broker: &RegisteredBroker, to: ClusterVersion) -> Result<(), String> {
     let id = broker.id;
     let away = "start it with this version, or remove it from the cluster";
     match calls::hello(&membership.network, &broker.address, me).await {
@@ -104,10 +104,10 @@ async fn ask(membership: &Membership, me: &Introduction, broker: &Known, to: Lev
 }
 
 impl Upgrade for Upgrader {
-    fn upgrade(&self, to: Level, only_ask: bool) -> BoxFuture<'_, Result<(), String>> {
+    fn upgrade(&self, to: ClusterVersion, only_ask: bool) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             match self.membership.upgrade() {
-                Some(membership) => self.raise(&membership, to, only_ask).await,
+                Some(membership) => self.raise_cluster_version(&membership, to, only_ask).await,
                 None => Err("the broker is stopping".to_owned()),
             }
         })
@@ -116,9 +116,9 @@ impl Upgrade for Upgrader {
 
 impl Membership {
     /// Raises the data directory's format to the cluster version `level`, so that older releases can no longer open it.
-    pub(super) async fn make_ready(&self, level: Level) -> Result<(), String> {
-        if level > Level::NEWEST {
-            return Err(format!("the broker supports cluster versions up to {}", Level::NEWEST));
+    pub(super) async fn upgrade_data_dir(&self, level: ClusterVersion) -> Result<(), String> {
+        if level > ClusterVersion::NEWEST {
+            return Err(format!("the broker supports cluster versions up to {}", ClusterVersion::NEWEST));
         }
         let home = Arc::clone(&self.home);
         let raised = on_disk(&self.disk, Lane::Flush, move || home.raise(level)).await;

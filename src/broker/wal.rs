@@ -12,14 +12,14 @@ use super::tasks::stopped;
 use crate::flaws::Flaws;
 use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
-use crate::log::wal::{self, Replayed, Wal};
+use crate::log::wal::{self, WalReplayReport, Wal};
 use crate::raft::Flusher;
 use crate::raft::blocking::on_disk;
 
 /// Replays the WAL if the last run left records in it, then marks it as empty. Blocks on disk I/O.
-pub(super) fn replay(disk: &Arc<dyn Disk>, journal: &Journal, flaws: Flaws) -> Result<Replayed, IdentityError> {
+pub(super) fn replay(disk: &Arc<dyn Disk>, journal: &Journal, flaws: Flaws) -> Result<WalReplayReport, IdentityError> {
     if !identity::uses_wal(disk)? {
-        return Ok(Replayed::default());
+        return Ok(WalReplayReport::default());
     }
     let replayed = wal::replay(disk.as_ref(), journal, flaws);
     let replayed = replayed.map_err(|source| IdentityError::Io { doing: "replay the write-ahead log", source })?;
@@ -51,7 +51,7 @@ pub(super) async fn activate(disk: &Arc<dyn Disk>, home: &Arc<DataDir>, flusher:
     let Some(wal) = flusher.wal() else { return Ok(()) };
     loop {
         let home = Arc::clone(home);
-        match unless_full(on_disk(disk, Lane::Read, move || home.note_wal(true)).await?) {
+        match unless_full(on_disk(disk, Lane::Read, move || home.set_wal_in_use(true)).await?) {
             // A cluster version upgrade, started by another broker, is changing the identity file.
             Err(IdentityError::Busy) => tokio::time::sleep(Duration::from_millis(10)).await,
             noted => break wal.set_paused(noted?.is_none()),
@@ -75,7 +75,7 @@ pub(super) fn is_full(error: &IdentityError) -> bool {
 }
 
 /// Cleans up the WAL once per second. This has its own timer, so that deleted data is erased from the WAL in time even when housekeeping is slow.
-pub(super) async fn keep_tidy(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
+pub(super) async fn run_cleanup(flusher: Arc<Flusher>, mut stop: watch::Receiver<bool>) {
     while tokio::time::timeout(Duration::from_secs(1), stopped(&mut stop)).await.is_err() {
         flusher.tidy_wal();
     }

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use crate::metrics::Metrics;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of polls for which the background threads stay enabled. This outlasts the ten seconds for which jemalloc retains a free page.
-const LOOKS: u32 = 4;
+const ACTIVE_POLLS: u32 = 4;
 
 /// Enables jemalloc's background threads whenever the number of hibernating partitions grows. Runs until dropped.
-pub(super) async fn give_back(metrics: Arc<Metrics>) {
+pub(super) async fn release_idle_memory(metrics: Arc<Metrics>) {
     let (mut resting, mut left) = (0, 0u32);
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let (before, were_on) = (std::mem::replace(&mut resting, metrics.partitions_resting.get()), left > 0);
-        left = if resting > before { LOOKS } else { left.saturating_sub(1) };
+        left = if resting > before { ACTIVE_POLLS } else { left.saturating_sub(1) };
         if were_on != (left > 0)
             && let Err(error) = tikv_jemalloc_ctl::background_thread::write(left > 0)
         {

@@ -12,7 +12,7 @@ use super::exit::Exit;
 use super::value::normalize_path;
 use crate::broker::check_audit;
 use crate::clock::{Clock, SystemClock};
-use crate::config::{Config, Flag, Origin, Problem, Problems, Secret, Sources, kafka_hint, lenient};
+use crate::config::{Config, Flag, ValueOrigin, Problem, Problems, Secret, Sources, kafka_hint, lenient};
 use crate::net::{Network, TokioNetwork};
 use crate::security::Security;
 
@@ -109,8 +109,8 @@ pub fn environment() -> Vec<(String, String)> {
 
 fn read(file: &Path) -> Result<String, LoadError> {
     let bytes = fs::read(file).map_err(|source| LoadError::Read { file: file.into(), source })?;
-    lenient::decode(&bytes).map_err(|lenient::NotText { line, what }| {
-        let origin = Origin::File { name: file.display().to_string(), line };
+    lenient::decode(&bytes).map_err(|lenient::TextDecodeError { line, what }| {
+        let origin = ValueOrigin::File { name: file.display().to_string(), line };
         Problems(vec![Problem { origin, key: String::new(), what, suggestion: None }]).into()
     })
 }

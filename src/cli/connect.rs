@@ -20,7 +20,7 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const DEFAULT_PORT: u16 = 9092;
 
 /// The error codes that indicate an ACL denial.
-const NO_RIGHT: [ErrorCode; 4] = [
+const AUTHORIZATION_ERRORS: [ErrorCode; 4] = [
     ErrorCode::TOPIC_AUTHORIZATION_FAILED,
     ErrorCode::GROUP_AUTHORIZATION_FAILED,
     ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
@@ -54,11 +54,11 @@ impl Connect {
     /// # Errors
     /// Fails if a credentials file cannot be used, no broker responds, or a broker rejects the client.
     pub async fn client(&self) -> Result<Client, Failure> {
-        self.client_by(&self.login.profile().map_err(Failure::Usage)?).await
+        self.client_with_profile(&self.login.profile().map_err(Failure::Usage)?).await
     }
 
     /// Connects to the cluster with a profile that the caller has already read.
-    pub(super) async fn client_by(&self, profile: &Profile) -> Result<Client, Failure> {
+    pub(super) async fn client_with_profile(&self, profile: &Profile) -> Result<Client, Failure> {
         let mut all = self.brokers.clone();
         if all.is_empty() {
             let named = brokers(profile.brokers.as_deref().unwrap_or("127.0.0.1"));
@@ -163,8 +163,8 @@ impl Failure {
     }
 
     /// Returns whether the request was denied by ACLs.
-    pub(super) fn lacks_right(&self) -> bool {
-        matches!(self, Self::Client(error) if error.code().is_some_and(|code| NO_RIGHT.contains(&code)))
+    pub(super) fn is_unauthorized(&self) -> bool {
+        matches!(self, Self::Client(error) if error.code().is_some_and(|code| AUTHORIZATION_ERRORS.contains(&code)))
     }
 
     /// Wraps an error from writing to standard output.
@@ -191,7 +191,7 @@ pub fn finish(result: Result<(), Failure>) -> Exit {
     if exit != Exit::Done {
         eprintln!("ottla: {}", shown_lines(&failure.to_string()));
     }
-    if failure.lacks_right() {
+    if failure.is_unauthorized() {
         eprintln!("ottla: this client is not authorized; an administrator can find out why with `ottla acl why`");
     }
     exit

@@ -9,7 +9,7 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The magic bytes of files that users mistake for text, each with advice on converting the file.
-const NO_TEXT: [(&[u8], &str); 6] = [
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 6] = [
     (b"PK\x03\x04", "this is a zip file, perhaps a workbook (.xlsx, .ods): unpack it, or save it as CSV"),
     (b"\xd0\xcf\x11\xe0", "this is a workbook (.xls): save it as CSV"),
     (b"\x1f\x8b", "this is compressed: unpack it with gzip -d"),
@@ -20,7 +20,7 @@ const NO_TEXT: [(&[u8], &str); 6] = [
 const MAGIC_BYTES: usize = 4;
 
 /// A reader that decodes its input to UTF-8. Its error messages start with the line number.
-pub(super) struct Decoded<R> {
+pub(super) struct DecodingReader<R> {
     input: R,
     named: &'static Encoding,
     /// The advice to append to errors about invalid bytes.
@@ -38,7 +38,7 @@ pub(super) struct Decoded<R> {
     is_after_cr: bool,
 }
 
-impl<R: Read> Decoded<R> {
+impl<R: Read> DecodingReader<R> {
     pub(super) fn new(input: R, named: Option<&'static Encoding>, advice: &'static str) -> Self {
         Self {
             input,
@@ -130,7 +130,7 @@ impl<R: Read> Decoded<R> {
         let length = self.read_raw().map_err(|error| error.to_string())?;
         let raw = &self.raw[..length];
         if self.decoder.is_none()
-            && let Some((_, what)) = NO_TEXT.iter().find(|(magic, _)| raw.starts_with(magic))
+            && let Some((_, what)) = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| raw.starts_with(magic))
         {
             return Err((*what).to_owned());
         }
@@ -149,7 +149,7 @@ impl<R: Read> Decoded<R> {
         self.text.resize(decoder.max_utf8_buffer_length_without_replacement(length).expect("a chunk is small"), 0);
         let (result, read, written) = decoder.decode_to_utf8_without_replacement(raw, &mut self.text, length == 0);
         self.text.truncate(written);
-        if let Some((at, what)) = first_stray(&self.text, encoding) {
+        if let Some((at, what)) = first_misdecoded(&self.text, encoding) {
             self.text.truncate(at);
             return Err(format!("{what}: {}", self.advice));
         }
@@ -189,7 +189,7 @@ fn is_utf_8(raw: &[u8]) -> bool {
 }
 
 /// Finds the first character that decodes without error but indicates a wrong encoding.
-fn first_stray(text: &[u8], encoding: &'static Encoding) -> Option<(usize, String)> {
+fn first_misdecoded(text: &[u8], encoding: &'static Encoding) -> Option<(usize, String)> {
     if text.contains(&0) {
         let at = text.iter().position(|byte| *byte == 0)?;
         return Some((at, "found a zero byte, as in UTF-16 without a byte-order mark".to_owned()));
@@ -203,7 +203,7 @@ fn first_stray(text: &[u8], encoding: &'static Encoding) -> Option<(usize, Strin
 }
 
 /// Strips the line ending from a line.
-pub(super) fn without_end(line: &[u8]) -> &[u8] {
+pub(super) fn strip_line_ending(line: &[u8]) -> &[u8] {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     line.strip_suffix(b"\r").unwrap_or(line)
 }

@@ -82,12 +82,12 @@ enum Command {
 }
 
 /// Enables lenient value parsing for all arguments of the command and its subcommands.
-fn as_typed(command: clap::Command) -> clap::Command {
+fn with_lenient_parsing(command: clap::Command) -> clap::Command {
     let command = command.mut_args(|argument| match argument.get_action().takes_values() {
-        true => value::as_typed(argument),
+        true => value::with_lenient_parsing(argument),
         false => argument,
     });
-    command.mut_subcommands(as_typed)
+    command.mut_subcommands(with_lenient_parsing)
 }
 
 /// Escapes control characters in a clap error. clap echoes rejected values verbatim, and a script may pass in a name chosen by a client.
@@ -104,7 +104,7 @@ fn with_escaped_values(mut error: clap::Error) -> clap::Error {
 /// Parses the arguments and runs the selected command. The first argument is the program name.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let parsed = as_typed(Cli::command()).try_get_matches_from(&arguments);
+    let parsed = with_lenient_parsing(Cli::command()).try_get_matches_from(&arguments);
     let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
@@ -154,13 +154,13 @@ mod tests {
 
     #[test]
     fn the_arguments_are_consistent() {
-        as_typed(Cli::command()).debug_assert();
+        with_lenient_parsing(Cli::command()).debug_assert();
     }
 
     #[test]
     fn a_number_below_zero_is_a_value() {
         let parsed = |arguments: &str| {
-            as_typed(Cli::command()).try_get_matches_from(arguments.split(' ')).map_err(|error| error.kind())
+            with_lenient_parsing(Cli::command()).try_get_matches_from(arguments.split(' ')).map_err(|error| error.kind())
         };
         assert!(parsed("ottla topic create t --partitions -1 --replication-factor -1").is_ok());
         assert_eq!(parsed("ottla consume t --num -1").err(), Some(clap::error::ErrorKind::ValueValidation));

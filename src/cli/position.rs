@@ -9,7 +9,7 @@ use crate::config::lenient;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
 /// Unix timestamps in seconds for the years 2001 to 2286. Read as milliseconds they would predate any record, so the user must have meant seconds.
-const SECONDS_OF_NOW: Range<i64> = 1_000_000_000..10_000_000_000;
+const PLAUSIBLE_UNIX_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl FromStr for Position {
                 Some(("+", rest)) => Ok(Self::AfterStart(number(rest)?)),
                 Some(("-", rest)) => Ok(Self::BeforeEnd(number(rest)?)),
                 Some(("@", rest)) => match number(rest)? {
-                    seconds if SECONDS_OF_NOW.contains(&seconds) => {
+                    seconds if PLAUSIBLE_UNIX_SECONDS.contains(&seconds) => {
                         Err(format!("@{seconds} is in early 1970: expected milliseconds, like @{seconds}000"))
                     }
                     time => Ok(Self::Time(time)),

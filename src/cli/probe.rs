@@ -12,9 +12,9 @@ use crate::config::HostPort;
 use crate::net::{Connection, Network, TokioNetwork};
 use crate::security::{http, tls};
 
-const PATIENCE: Duration = Duration::from_secs(4);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The response size limit. `/readyz` responds with a single sentence.
-const ANSWER_BYTES_MAX: usize = 4096;
+const RESPONSE_BYTES_MAX: usize = 4096;
 
 /// Check whether the local broker is ready.
 #[derive(Debug, clap::Args)]
@@ -52,26 +52,26 @@ fn probe(args: &Args) -> Result<(), (Exit, String)> {
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| (Exit::Failed, format!("ottla: start the runtime: {error}")))?;
-    let asked = Box::pin(ask(&address, config.admin.tls));
-    let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
+    let asked = Box::pin(check_ready(&address, config.admin.tls));
+    let answer = runtime.block_on(async { tokio::time::timeout(PROBE_TIMEOUT, asked).await });
     // Do not wait for a hung DNS lookup.
     runtime.shutdown_background();
 
-    let silent = |_| Err((Exit::Unreachable, format!("no response in {} seconds", PATIENCE.as_secs())));
+    let silent = |_| Err((Exit::Unreachable, format!("no response in {} seconds", PROBE_TIMEOUT.as_secs())));
     answer.unwrap_or_else(silent).map_err(|(exit, why)| (exit, format!("ottla: not ready at {address}: {why}")))
 }
 
-async fn ask(address: &HostPort, has_tls: bool) -> Result<(), (Exit, String)> {
+async fn check_ready(address: &HostPort, has_tls: bool) -> Result<(), (Exit, String)> {
     let connected = TokioNetwork.connect(&address.to_string()).await;
     let closed = |error| (Exit::Unreachable, format!("{error}; a broker opens its admin port when it is ready"));
     exchange(connected.map_err(closed)?, address, has_tls).await.map_err(|error| (Exit::Failed, error.to_string()))
 }
 
-async fn exchange(mut connection: Connection, address: &HostPort, has_tls: bool) -> Result<(), http::Failure> {
+async fn exchange(mut connection: Connection, address: &HostPort, has_tls: bool) -> Result<(), http::HttpError> {
     if has_tls {
         // Skip verification: a broker's certificate rarely includes the loopback address.
         connection = tls::connect(tls::unverified_config()?, tls::server_name(&address.host)?, connection).await?;
     }
     let request = Request::get("/readyz").header(header::HOST, address.to_string()).header(header::CONNECTION, "close");
-    http::exchange(connection, request.body(Full::default())?, ANSWER_BYTES_MAX).await.map(drop)
+    http::exchange(connection, request.body(Full::default())?, RESPONSE_BYTES_MAX).await.map(drop)
 }

@@ -34,9 +34,9 @@ ottla quota set --default-user --consumer-byte-rate 50_000_000 --request-percent
 ottla quota set --default-ip --connection-creation-rate 100")]
     Set {
         #[command(flatten)]
-        clients: Clients,
+        clients: EntityArgs,
         #[command(flatten)]
-        rates: Rates,
+        rates: RateArgs,
         /// Validate the change without applying it.
         #[arg(long)]
         dry_run: bool,
@@ -48,7 +48,7 @@ ottla quota set --default-ip --connection-creation-rate 100")]
 ottla quota delete --default-user --only request_percentage")]
     Delete {
         #[command(flatten)]
-        clients: Clients,
+        clients: EntityArgs,
         /// Delete only this quota, named as in `ottla quota list`. May be repeated.
         #[arg(long, value_name = "QUOTA", value_parser = quota)]
         only: Vec<Quota>,
@@ -59,7 +59,7 @@ ottla quota delete --default-user --only request_percentage")]
     #[command(after_help = "Examples:\n  ottla quota list\n  ottla quota list --principal ann --format json")]
     List {
         #[command(flatten)]
-        clients: Clients,
+        clients: EntityArgs,
         /// The output format.
         #[arg(long, value_enum, default_value_t)]
         format: Format,
@@ -71,7 +71,7 @@ ottla quota delete --default-user --only request_percentage")]
 #[derive(Debug, clap::Args)]
 #[command(group(ArgGroup::new("address").args(["ip", "default_ip"])
     .conflicts_with_all(["principal", "default_user", "client_id", "default_client_id"])))]
-struct Clients {
+struct EntityArgs {
     /// The user that the quotas apply to. To choose the user to authenticate as, use --user.
     #[arg(long, value_name = "USER", value_parser = value::user, conflicts_with = "default_user")]
     principal: Option<String>,
@@ -92,7 +92,7 @@ struct Clients {
     default_ip: bool,
 }
 
-impl Clients {
+impl EntityArgs {
     fn parts(&self) -> Vec<EntityData> {
         let all = [
             (EntityType::User, self.principal.clone(), self.default_user),
@@ -113,7 +113,7 @@ impl Clients {
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
-struct Rates {
+struct RateArgs {
     /// The maximum bytes produced per second.
     #[arg(long, value_name = "BYTES", value_parser = value::number(1, BYTES_MAX))]
     producer_byte_rate: Option<u64>,
@@ -131,7 +131,7 @@ struct Rates {
     connection_creation_rate: Option<i32>,
 }
 
-impl Rates {
+impl RateArgs {
     fn changes(&self) -> Vec<OpData> {
         let all = [
             (Quota::ProducedBytes, self.producer_byte_rate.map(|bytes| bytes as f64)),
@@ -216,7 +216,7 @@ async fn list(parts: &[EntityData], format: Format, connect: &Connect) -> Result
 
 /// Returns the quotas whose entity contains all of `parts`.
 pub(super) async fn describe(client: &mut Client, parts: &[EntityData]) -> Result<Vec<EntryData>, ClientError> {
-    let response = client.ask(&DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
+    let response = client.call_any(&DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
     ClientError::check("listing quotas", response.error_code, response.error_message.as_deref())?;
     let all = response.entries.into_iter().flatten();
     Ok(all.filter(|entry| parts.iter().all(|part| entry.entity.contains(part))).collect())
@@ -229,6 +229,6 @@ pub(super) async fn alter(
     what: &str,
 ) -> Result<(), ClientError> {
     let results =
-        client.ask_controller(&AlterClientQuotasRequest { entries: vec![entry], validate_only }).await?.entries;
+        client.call_controller(&AlterClientQuotasRequest { entries: vec![entry], validate_only }).await?.entries;
     results.iter().try_for_each(|result| ClientError::check(what, result.error_code, result.error_message.as_deref()))
 }

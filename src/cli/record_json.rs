@@ -15,14 +15,14 @@ use crate::protocol::record::{Header, Record};
 
 /// The topic, partition and leader epoch of a fetched record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place<'a> {
+pub(super) struct RecordOrigin<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) leader_epoch: i32,
 }
 
 /// Prints a record as one line of JSON.
-pub(super) fn print(out: &mut impl Write, place: Place<'_>, record: &Record) -> io::Result<()> {
+pub(super) fn print(out: &mut impl Write, place: RecordOrigin<'_>, record: &Record) -> io::Result<()> {
     let mut json = serde_json::Serializer::new(&mut *out);
     let mut object = json.serialize_map(None)?;
     object.serialize_entry("headers", &record.headers.iter().map(PrintedHeader).collect::<Vec<_>>())?;
@@ -62,7 +62,7 @@ fn put<M: SerializeMap>(object: &mut M, name: &str, bytes: Option<&Bytes>) -> Re
 
 /// A record parsed from JSON. The topic, partition, offset and timestamp are optional in the input.
 #[derive(Debug, Default)]
-pub(super) struct Given {
+pub(super) struct ParsedRecord {
     pub(super) topic: Option<String>,
     pub(super) partition: Option<i32>,
     pub(super) offset: Option<i64>,
@@ -75,7 +75,7 @@ pub(super) struct Given {
 /// The fields of a JSON record. Unknown fields are rejected, because their data would otherwise be silently dropped.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Fields {
+struct RecordFields {
     #[serde(default, deserialize_with = "present")]
     key: Option<Option<String>>,
     key_base64: Option<String>,
@@ -107,32 +107,32 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>
 }
 
 /// Parses one JSON record. The error describes the problem, and the caller adds the position in the input.
-pub(super) fn parse(json: &[u8]) -> Result<Given, String> {
+pub(super) fn parse(json: &[u8]) -> Result<ParsedRecord, String> {
     // serde would otherwise accept an array and treat its elements as the fields.
     if !json.starts_with(b"{") {
         return Err("a record must be a JSON object".to_owned());
     }
 
-    let fields: Fields = serde_json::from_slice(json).map_err(|error| problem_with_field(json, &error))?;
+    let fields: RecordFields = serde_json::from_slice(json).map_err(|error| problem_with_field(json, &error))?;
     if let Some(partition) = fields.partition.filter(|partition| *partition < 0) {
         return Err(format!("invalid partition {partition}"));
     }
 
-    Ok(Given {
+    Ok(ParsedRecord {
         topic: fields.topic,
         partition: fields.partition,
         offset: fields.offset,
         timestamp: fields.timestamp,
-        key: either("key", fields.key, fields.key_base64)?.flatten(),
+        key: text_or_base64("key", fields.key, fields.key_base64)?.flatten(),
         // A missing value must not become a tombstone, which deletes its key.
-        value: either("value", fields.value, fields.value_base64)?.ok_or("`value` is missing (null is a tombstone)")?,
+        value: text_or_base64("value", fields.value, fields.value_base64)?.ok_or("`value` is missing (null is a tombstone)")?,
         headers: fields.headers.unwrap_or_default().into_iter().enumerate().map(in_header).collect::<Result<_, _>>()?,
     })
 }
 
 /// Parses the record again to find the field that caused an error. Tracking the path on the first pass would slow down every record.
 fn problem_with_field(json: &[u8], error: &serde_json::Error) -> String {
-    let tracked = serde_path_to_error::deserialize::<_, Fields>(&mut serde_json::Deserializer::from_slice(json));
+    let tracked = serde_path_to_error::deserialize::<_, RecordFields>(&mut serde_json::Deserializer::from_slice(json));
     let (path, why) = (tracked.err().map(|error| error.path().to_string()), problem(error));
     match path.filter(|path| path != "." && !why.contains(&format!("field `{path}`"))) {
         Some(path) if path == "timestamp" => format!("{why} (milliseconds since the Unix epoch), in `timestamp`"),
@@ -150,12 +150,12 @@ fn header(fields: HeaderFields) -> Result<Header, String> {
         Some(text) => decode("name", &text)?,
         None => fields.name.into(),
     };
-    let value = either("value", fields.value, fields.value_base64)?.ok_or("a header's `value` is missing")?;
+    let value = text_or_base64("value", fields.value, fields.value_base64)?.ok_or("a header's `value` is missing")?;
     Ok(Header { key, value })
 }
 
 /// Returns the bytes of a field given as either text or base64, or `None` if the field is missing.
-fn either(name: &str, text: Option<Option<String>>, base64: Option<String>) -> Result<Option<Option<Bytes>>, String> {
+fn text_or_base64(name: &str, text: Option<Option<String>>, base64: Option<String>) -> Result<Option<Option<Bytes>>, String> {
     match (text, base64) {
         (Some(Some(_)), Some(_)) => Err(format!("both `{name}` and `{name}_base64` are given")),
         (_, Some(base64)) => Ok(Some(Some(decode(name, &base64)?))),

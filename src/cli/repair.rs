@@ -8,7 +8,7 @@ use super::connect::{Failure, Format, finish, print_json, print_table, print_tex
 use super::data_dir;
 use super::exit::Exit;
 use super::value;
-use crate::broker::repair::{Damaged, RepairError, Report, Wanted, repair};
+use crate::broker::repair::{CorruptLog, RepairError, RepairReport, RepairOptions, repair};
 use crate::log::Hole;
 
 /// Find and remove corrupt data in a data directory.
@@ -49,7 +49,7 @@ pub fn run(args: &Args) -> Exit {
         Err(exit) => return exit,
     };
 
-    let wanted = Wanted { topic: args.topic.clone(), partition: args.partition, apply: args.apply };
+    let wanted = RepairOptions { topic: args.topic.clone(), partition: args.partition, apply: args.apply };
     match repair(&disk, &wanted) {
         Ok(report) => match print(&report, args.format) {
             Ok(()) => exit(&report),
@@ -62,11 +62,11 @@ pub fn run(args: &Args) -> Exit {
     }
 }
 
-fn exit(report: &Report) -> Exit {
+fn exit(report: &RepairReport) -> Exit {
     if report.problems.is_empty() && !report.untouched { Exit::Done } else { Exit::Failed }
 }
 
-fn print(report: &Report, format: Format) -> Result<(), Failure> {
+fn print(report: &RepairReport, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return print_json(&as_json(report));
     }
@@ -83,7 +83,7 @@ fn print(report: &Report, format: Format) -> Result<(), Failure> {
     print_text(&summary(report))
 }
 
-fn row(log: &Damaged, (Hole { damage, .. }, kept): &(Hole, Option<String>)) -> [String; 8] {
+fn row(log: &CorruptLog, (Hole { damage, .. }, kept): &(Hole, Option<String>)) -> [String; 8] {
     let offsets = match damage.offsets.end.0 - damage.offsets.start.0 {
         0 => "none".to_owned(),
         _ => format!("{}..{}", damage.offsets.start, damage.offsets.end),
@@ -100,7 +100,7 @@ fn row(log: &Damaged, (Hole { damage, .. }, kept): &(Hole, Option<String>)) -> [
     ]
 }
 
-fn summary(report: &Report) -> String {
+fn summary(report: &RepairReport) -> String {
     let (logs, bytes) = (report.logs, report.bytes);
     let ranges: usize = report.damaged.iter().map(|log| log.holes.len()).sum();
     let records: i64 = report
@@ -133,8 +133,8 @@ fn count(number: usize, what: &str) -> String {
     if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
 }
 
-fn as_json(report: &Report) -> serde_json::Value {
-    let hole = |log: &Damaged, (Hole { damage, .. }, kept): &(Hole, Option<String>)| {
+fn as_json(report: &RepairReport) -> serde_json::Value {
+    let hole = |log: &CorruptLog, (Hole { damage, .. }, kept): &(Hole, Option<String>)| {
         json!({"topic": log.topic, "topic_id": log.id.topic.to_string(), "partition": log.id.partition.0,
                "file": damage.path, "first_byte": damage.position.start, "end_byte": damage.position.end,
                "first_offset": damage.offsets.start.0, "end_offset": damage.offsets.end.0,

@@ -51,7 +51,7 @@ impl Args {
 }
 
 /// Asks the kernel to kill this process when its parent exits for any reason.
-fn end_with(parent: i32) -> std::io::Result<()> {
+fn exit_with_parent(parent: i32) -> std::io::Result<()> {
     use rustix::process::{Signal, getppid, set_parent_process_death_signal};
     set_parent_process_death_signal(Some(Signal::KILL))?;
     // The parent may have exited before the call above.
@@ -68,7 +68,7 @@ const SPARE_DESCRIPTORS: u64 = 256;
 #[must_use]
 pub fn run(args: &Args) -> Exit {
     if let Some(parent) = args.end_with
-        && let Err(error) = end_with(parent)
+        && let Err(error) = exit_with_parent(parent)
     {
         eprintln!("ottla: cannot exit with process {parent}: {error}");
         return Exit::Failed;
@@ -86,7 +86,7 @@ pub fn run(args: &Args) -> Exit {
     if let Some(hint) = kafka_hint(&environment()) {
         tracing::warn!(hint, "KAFKA_* environment variables are ignored");
     }
-    watchdog::end_when_broken();
+    watchdog::exit_on_fatal_panic();
 
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name(watchdog::RUNTIME).build()
     {
@@ -146,7 +146,7 @@ async fn serve(mut config: Config) -> Exit {
     }
     #[cfg(feature = "jemalloc")]
     let _giving_back =
-        tokio::task::JoinSet::from_iter([super::allocator::give_back(Arc::clone(&broker.context().metrics))]);
+        tokio::task::JoinSet::from_iter([super::allocator::release_idle_memory(Arc::clone(&broker.context().metrics))]);
     announce(&broker, started);
     let exit = tokio::select! {
         biased;
@@ -177,7 +177,7 @@ fn system_env(disk: Arc<MmapDisk>) -> Env {
         seed: rand::random(),
         boot_id: boot_id(),
         fatal: Arc::new(|fatal| {
-            watchdog::end_soon(Exit::DeviceFailed);
+            watchdog::exit_after_grace_period(Exit::DeviceFailed);
             tracing::error!(
                 reason = fatal.reason,
                 "the disk has failed or is gone: the broker exits without acknowledging any more writes"

@@ -5,15 +5,15 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::connect::Failure;
 
 /// Listens for Ctrl-C and SIGTERM.
-pub(super) struct Stop([Signal; 2]);
+pub(super) struct StopSignals([Signal; 2]);
 
-impl Stop {
+impl StopSignals {
     pub(super) fn new() -> Result<Self, Failure> {
         let catch = |kind| signal(kind).map_err(|source| Failure::Io { what: "signals", source });
         Ok(Self([catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?]))
     }
 
-    pub(super) async fn asked(&mut self) {
+    pub(super) async fn requested(&mut self) {
         let [interrupt, terminate] = &mut self.0;
         tokio::select! {
             biased;

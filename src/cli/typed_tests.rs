@@ -33,7 +33,7 @@ const READ_LATER: &[(&str, &str)] =
     &[("serve", "listen"), ("serve", "data_dir"), ("repair", "data_dir"), ("cluster unsafe-recover", "data_dir")];
 
 /// Prefixes and suffixes that surround values copied from a web page or written for another program.
-const AROUND: [(&str, &str); 8] = [
+const STRAY_AFFIXES: [(&str, &str); 8] = [
     (" ", " "),
     ("", "\r"),
     ("\u{a0}", ""),
@@ -110,7 +110,7 @@ fn line(program: &mut Command, path: &[String], command: &Command, argument: &Ar
 
 #[test]
 fn every_argument_is_read_with_what_stands_around_it() {
-    let mut program = as_typed(Cli::command());
+    let mut program = with_lenient_parsing(Cli::command());
     program.build();
     let (mut wrong, mut arguments, mut left_out) = (Vec::new(), 0, Vec::new());
     for (path, command) in commands(&program.clone(), &[]) {
@@ -124,7 +124,7 @@ fn every_argument_is_read_with_what_stands_around_it() {
             }
             arguments += 1;
             let (words, value) = line(&mut program, &path, &command, argument);
-            let mut typed: Vec<_> = AROUND.iter().map(|(before, behind)| format!("{before}{value}{behind}")).collect();
+            let mut typed: Vec<_> = STRAY_AFFIXES.iter().map(|(before, behind)| format!("{before}{value}{behind}")).collect();
             if is_list(argument) {
                 typed.extend([value.replace(',', ", "), value.replace(',', "\",\"")]);
             }

@@ -151,7 +151,7 @@ pub(super) fn mechanisms(user: &DescribeUserScramCredentialsResult) -> Vec<&'sta
 
 async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest, what: &str) -> Result<(), ClientError> {
     // Use the open connection rather than a new one to the controller: it stays authenticated if this client changes its own password.
-    let results = client.ask(request).await?.results;
+    let results = client.call_any(request).await?.results;
     results.iter().try_for_each(|result| ClientError::check(what, result.error_code, result.error_message.as_deref()))
 }
 
@@ -161,7 +161,7 @@ pub(super) async fn describe(
     name: Option<&str>,
 ) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {
     let request = DescribeUserScramCredentialsRequest { users: name.map(|name| vec![UserName { name: name.into() }]) };
-    let mut response = client.ask(&request).await?;
+    let mut response = client.call_any(&request).await?;
     ClientError::check("listing users", response.error_code, response.error_message.as_deref())?;
     response.results.retain(|result| result.error_code != ErrorCode::RESOURCE_NOT_FOUND);
     for result in &response.results {

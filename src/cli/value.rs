@@ -15,10 +15,10 @@ use super::connect::Format;
 use super::escape::unescape;
 pub(super) use super::shown::shown;
 use crate::config::lenient;
-use crate::machine::controller::{Kind, names};
+use crate::machine::controller::{ErrorKind, names};
 
 /// Enables lenient value parsing for an argument.
-pub(super) fn as_typed(argument: Arg) -> Arg {
+pub(super) fn with_lenient_parsing(argument: Arg) -> Arg {
     // Let the argument's own parser accept or reject `-1`. By default, clap would report an unknown flag.
     let argument = match argument.is_allow_hyphen_values_set() {
         true => argument,
@@ -29,17 +29,17 @@ pub(super) fn as_typed(argument: Arg) -> Arg {
             let home = || std::env::var_os("HOME").map(PathBuf::from);
             argument.value_parser(PathBufValueParser::new().map(move |path| normalize_path(&path, home().as_deref())))
         }
-        format if format == TypeId::of::<Format>() => argument.value_parser(Word(EnumValueParser::<Format>::new())),
-        shell if shell == TypeId::of::<Shell>() => argument.value_parser(Word(EnumValueParser::<Shell>::new())),
+        format if format == TypeId::of::<Format>() => argument.value_parser(KeywordParser(EnumValueParser::<Format>::new())),
+        shell if shell == TypeId::of::<Shell>() => argument.value_parser(KeywordParser(EnumValueParser::<Shell>::new())),
         _ => argument,
     }
 }
 
 /// A case-insensitive parser for a fixed set of keywords.
 #[derive(Clone)]
-struct Word<T: ValueEnum + Clone + Send + Sync + 'static>(EnumValueParser<T>);
+struct KeywordParser<T: ValueEnum + Clone + Send + Sync + 'static>(EnumValueParser<T>);
 
-impl<T: ValueEnum + Clone + Send + Sync + 'static> TypedValueParser for Word<T> {
+impl<T: ValueEnum + Clone + Send + Sync + 'static> TypedValueParser for KeywordParser<T> {
     type Value = T;
 
     fn parse_ref(&self, command: &clap::Command, argument: Option<&Arg>, value: &OsStr) -> Result<T, clap::Error> {
@@ -101,7 +101,7 @@ pub fn name(text: &str) -> Result<String, String> {
 pub fn topic(text: &str) -> Result<String, String> {
     let name = lenient::unquoted(text);
     match names::check_name(name) {
-        Err(refusal) if refusal.kind == Kind::InvalidTopic => Err(refusal.message),
+        Err(refusal) if refusal.kind == ErrorKind::InvalidTopic => Err(refusal.message),
         _ => Ok(name.to_owned()),
     }
 }
@@ -159,7 +159,7 @@ pub fn ip(text: &str) -> Result<IpAddr, String> {
 }
 
 /// Quotes `text`, if necessary, so that a shell reads it as one word.
-pub(super) fn for_shell(text: &str) -> String {
+pub(super) fn shell_quote(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

@@ -17,17 +17,17 @@ use crate::sync;
 pub const RUNTIME: &str = "ottla";
 
 /// The interval at which the watchdog probes the runtime.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of probe intervals that may pass without a response. Intervals are counted instead of measuring elapsed time, because the whole process may have been suspended.
 const SILENT_MAX: u32 = 10;
 
 /// The time that the process has to log its reason for exiting.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Installs a hook that exits the process when a panic corrupts broker-wide state.
-pub fn end_when_broken() {
+pub fn exit_on_fatal_panic() {
     sync::on_broken(Box::new(|what| {
-        end_soon(Exit::Broken);
+        exit_after_grace_period(Exit::Broken);
         tracing::error!(
             what,
             "a bug has corrupted the broker's in-memory state (see the panic above): exiting; no acknowledged data is lost, restart the broker"
@@ -37,9 +37,9 @@ pub fn end_when_broken() {
 }
 
 /// Exits the process after a short grace period, even if logging blocks because nothing reads the log output.
-pub fn end_soon(code: Exit) {
+pub fn exit_after_grace_period(code: Exit) {
     let end = move || {
-        thread::sleep(LAST_WORDS);
+        thread::sleep(EXIT_GRACE_PERIOD);
         std::process::exit(code as i32);
     };
     // If the thread cannot be started, the caller still exits the process after logging the reason.
@@ -53,11 +53,11 @@ pub fn end_soon(code: Exit) {
 pub fn start_watchdog(runtime: Handle, context: Arc<Context>) -> std::io::Result<()> {
     let watch = move || {
         let ask = move || drop((context.controller.leader(), context.brokers(), context.replicas.counts()));
-        if !wait_until_stuck(&runtime, ASK_EVERY, ask, waits_for_disk) {
+        if !wait_until_stuck(&runtime, PROBE_INTERVAL, ask, waits_for_disk) {
             return;
         }
 
-        end_soon(Exit::Broken);
+        exit_after_grace_period(Exit::Broken);
         let threads: String = threads().iter().map(|(name, state, at)| format!("\n  {name} {state} {at}")).collect();
         tracing::error!(
             "the broker has hung for {SILENT_MAX} s: exiting; restart the broker. Locks:{}\nThreads of the process:{threads}",
@@ -105,11 +105,11 @@ fn wait_until_stuck(
 
 /// Returns whether the broker is blocked on disk I/O. That is not a hang: a disk that was frozen for a snapshot, for example, resumes by itself.
 fn waits_for_disk() -> bool {
-    is_held_up(&threads(), &sync::threads::holders())
+    is_blocked_on_disk(&threads(), &sync::threads::holders())
 }
 
 /// Returns whether a runtime thread, or one of the `holders` of locks that the runtime may need, is blocked on disk I/O.
-fn is_held_up(threads: &[Thread], holders: &[String]) -> bool {
+fn is_blocked_on_disk(threads: &[Thread], holders: &[String]) -> bool {
     let is_needed = |name: &String| name == RUNTIME || holders.contains(name);
     threads.iter().any(|(name, state, _)| *state == 'D' && is_needed(name))
 }
@@ -139,10 +139,10 @@ mod tests {
             [(RUNTIME, 'S'), (name, state)].map(|(name, state)| (name.to_owned(), state, String::new()))
         };
         let holders = ["write-1".to_owned()];
-        assert!(is_held_up(&others(RUNTIME, 'D'), &[]));
-        assert!(is_held_up(&others("write-1", 'D'), &holders), "a lock holder is blocked on the disk");
-        assert!(!is_held_up(&others("write-1", 'S'), &holders), "the lock holder waits for another thread");
-        assert!(!is_held_up(&others("flush-1", 'D'), &holders), "the blocked thread holds no lock");
+        assert!(is_blocked_on_disk(&others(RUNTIME, 'D'), &[]));
+        assert!(is_blocked_on_disk(&others("write-1", 'D'), &holders), "a lock holder is blocked on the disk");
+        assert!(!is_blocked_on_disk(&others("write-1", 'S'), &holders), "the lock holder waits for another thread");
+        assert!(!is_blocked_on_disk(&others("flush-1", 'D'), &holders), "the blocked thread holds no lock");
     }
 
     #[test]

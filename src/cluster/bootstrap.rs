@@ -9,7 +9,7 @@ use crate::ids::BrokerId;
 
 /// The next bootstrap action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum BootstrapStep {
     /// Create a cluster.
     Found,
     /// Join a cluster through one of its brokers.
@@ -25,7 +25,7 @@ pub enum Step {
 
 /// A misconfiguration that retrying cannot resolve.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum BootstrapError {
     /// The seeds belong to two different clusters.
     #[error("cluster.seeds lists brokers of two different clusters: {first} at {first_at} and {second} at {second_at}")]
     TwoClusters {
@@ -62,22 +62,22 @@ pub enum Trouble {
 ///
 /// # Errors
 /// Fails on a misconfiguration that an operator must fix.
-pub fn step(me: &Introduction, answers: &BTreeMap<String, Option<Introduction>>) -> Result<Step, Trouble> {
+pub fn step(me: &Introduction, answers: &BTreeMap<String, Option<Introduction>>) -> Result<BootstrapStep, BootstrapError> {
     let mut cluster: Option<(&str, &str)> = None;
     for (at, seed) in answers.iter().filter_map(|(at, answer)| Some((at.as_str(), answer.as_ref()?))) {
         if seed.cluster_name != me.cluster_name {
             let (theirs, mine) = (seed.cluster_name.clone(), me.cluster_name.clone());
-            return Err(Trouble::OtherName { at: at.to_owned(), theirs, mine });
+            return Err(BootstrapError::OtherName { at: at.to_owned(), theirs, mine });
         }
         let Some(id) = seed.cluster_id.as_deref() else {
             if seed.broker == me.broker && seed.directory != me.directory {
-                return Err(Trouble::SameId { at: at.to_owned(), id: me.broker });
+                return Err(BootstrapError::SameId { at: at.to_owned(), id: me.broker });
             }
             continue;
         };
         match cluster {
             Some((first, first_at)) if first != id => {
-                return Err(Trouble::TwoClusters {
+                return Err(BootstrapError::TwoClusters {
                     first: first.to_owned(),
                     first_at: first_at.to_owned(),
                     second: id.to_owned(),
@@ -89,24 +89,24 @@ pub fn step(me: &Introduction, answers: &BTreeMap<String, Option<Introduction>>)
     }
 
     if let Some((cluster_id, address)) = cluster {
-        return Ok(Step::Join { address: address.to_owned(), cluster_id: cluster_id.to_owned() });
+        return Ok(BootstrapStep::Join { address: address.to_owned(), cluster_id: cluster_id.to_owned() });
     }
 
     if let Some((silent, _)) = answers.iter().find(|(_, answer)| answer.is_none()) {
-        return Ok(Step::Wait(format!("the seed {silent} is not responding")));
+        return Ok(BootstrapStep::Wait(format!("the seed {silent} is not responding")));
     }
     let seeds = || answers.iter().filter_map(|(at, answer)| Some((at, answer.as_ref()?)));
     let mine = sorted(&me.seeds);
     if let Some((at, _)) = seeds().find(|(_, seed)| sorted(&seed.seeds) != mine) {
-        return Ok(Step::Wait(format!(
+        return Ok(BootstrapStep::Wait(format!(
             "the seed {at} has a different seed list: cluster.seeds must be the same on every seed"
         )));
     }
 
     match seeds().map(|(_, seed)| seed).min_by_key(|seed| seed.broker) {
-        Some(lowest) if lowest.directory == me.directory => Ok(Step::Found),
-        Some(lowest) => Ok(Step::Wait(format!("broker {} will bootstrap the cluster", lowest.broker))),
-        None => Ok(Step::Wait("there are no seeds".to_owned())),
+        Some(lowest) if lowest.directory == me.directory => Ok(BootstrapStep::Found),
+        Some(lowest) => Ok(BootstrapStep::Wait(format!("broker {} will bootstrap the cluster", lowest.broker))),
+        None => Ok(BootstrapStep::Wait("there are no seeds".to_owned())),
     }
 }
 
@@ -131,7 +131,7 @@ fn sorted(seeds: &[String]) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::controller::{DirectoryId, Level};
+    use crate::machine::controller::{DirectoryId, ClusterVersion};
 
     fn broker(id: i32) -> Introduction {
         Introduction {
@@ -141,7 +141,7 @@ mod tests {
             cluster_name: "ottla".to_owned(),
             address: at(id),
             seeds: vec![at(1), at(2), at(3)],
-            newest: Level::NEWEST,
+            newest: ClusterVersion::NEWEST,
         }
     }
 
@@ -161,18 +161,18 @@ mod tests {
     fn the_lowest_seed_founds_when_all_are_there_and_empty() {
         let all = answers([1, 2, 3].map(broker));
         let steps = [1, 2, 3].map(|id| step(&broker(id), &all).unwrap());
-        assert_eq!(steps[0], Step::Found);
-        assert!(steps[1..].iter().all(|step| matches!(step, Step::Wait(_))), "{steps:?}");
+        assert_eq!(steps[0], BootstrapStep::Found);
+        assert!(steps[1..].iter().all(|step| matches!(step, BootstrapStep::Wait(_))), "{steps:?}");
     }
 
     #[test]
     fn no_broker_founds_while_a_seed_is_silent_or_was_told_something_else() {
         let mut all = answers([1, 2].map(broker));
         all.insert(at(3), None);
-        assert_eq!(step(&broker(1), &all), Ok(Step::Wait("the seed broker-3:9192 is not responding".to_owned())));
+        assert_eq!(step(&broker(1), &all), Ok(BootstrapStep::Wait("the seed broker-3:9192 is not responding".to_owned())));
         let other = Introduction { seeds: vec![at(3), at(2)], ..broker(3) };
         assert!(
-            matches!(step(&broker(1), &answers([broker(1), broker(2), other])), Ok(Step::Wait(why)) if why.contains("different seed list"))
+            matches!(step(&broker(1), &answers([broker(1), broker(2), other])), Ok(BootstrapStep::Wait(why)) if why.contains("different seed list"))
         );
     }
 
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(misdirected(&broker(2), &all), None);
         for other in [2, 3, 4] {
             all.insert(at(1), Some(broker(other)));
-            assert_eq!(step(&broker(2), &all), Ok(Step::Found));
+            assert_eq!(step(&broker(2), &all), Ok(BootstrapStep::Found));
             assert_eq!(misdirected(&broker(2), &all), Some(at(1).as_str()));
         }
     }
@@ -191,25 +191,25 @@ mod tests {
     fn a_broker_that_is_no_seed_never_founds() {
         let mut newcomer = broker(0);
         newcomer.seeds = vec![at(1), at(2), at(3)];
-        assert!(matches!(step(&newcomer, &answers([1, 2, 3].map(broker))), Ok(Step::Wait(_))));
+        assert!(matches!(step(&newcomer, &answers([1, 2, 3].map(broker))), Ok(BootstrapStep::Wait(_))));
     }
 
     #[test]
     fn a_broker_that_finds_a_cluster_joins_it() {
         let mut all = answers([broker(1), of(2, "c")]);
         all.insert(at(3), None);
-        assert_eq!(step(&broker(1), &all), Ok(Step::Join { address: at(2), cluster_id: "c".to_owned() }));
+        assert_eq!(step(&broker(1), &all), Ok(BootstrapStep::Join { address: at(2), cluster_id: "c".to_owned() }));
         // A broker that lost its data rejoins, even though its own seed address does not respond.
-        assert_eq!(step(&broker(3), &all), Ok(Step::Join { address: at(2), cluster_id: "c".to_owned() }));
+        assert_eq!(step(&broker(3), &all), Ok(BootstrapStep::Join { address: at(2), cluster_id: "c".to_owned() }));
     }
 
     #[test]
     fn what_only_an_operator_can_put_right_is_said() {
         let two = step(&broker(1), &answers([broker(1), of(2, "c"), of(3, "d")]));
-        assert!(matches!(two, Err(Trouble::TwoClusters { .. })), "{two:?}");
+        assert!(matches!(two, Err(BootstrapError::TwoClusters { .. })), "{two:?}");
         let named = Introduction { cluster_name: "staging".to_owned(), ..broker(2) };
-        assert!(matches!(step(&broker(1), &answers([named])), Err(Trouble::OtherName { .. })));
+        assert!(matches!(step(&broker(1), &answers([named])), Err(BootstrapError::OtherName { .. })));
         let twin = Introduction { directory: DirectoryId([9; 16]), address: at(2), ..broker(1) };
-        assert!(matches!(step(&broker(1), &answers([broker(1), twin])), Err(Trouble::SameId { .. })));
+        assert!(matches!(step(&broker(1), &answers([broker(1), twin])), Err(BootstrapError::SameId { .. })));
     }
 }

@@ -16,7 +16,7 @@ impl From<Status> for CallFailed {
     }
 }
 
-pub(super) async fn within<T>(
+pub(super) async fn call_with_timeout<T>(
     patience: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, CallFailed> {

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use super::call_failed::CallFailed;
-use super::call_failed::within;
+use super::call_failed::call_with_timeout;
 use super::membership_service::{introduction, put_introduction};
-use super::messages::{Changed, Elected, Hello, Introduction, Joined, Peer, Quorum, QuorumMember};
+use super::messages::{ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, Peer, Quorum, QuorumMember};
 use crate::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, Term};
-use crate::machine::controller::{DirectoryId, Endpoints, Level};
+use crate::machine::controller::{DirectoryId, Endpoints, ClusterVersion};
 use crate::net::Network;
 use crate::protocol::batch::crc32c;
 use crate::raft::transport::channel::Channel;
@@ -20,22 +20,22 @@ use crate::raft::transport::proto::{self, barrier_reply, change_reply, elect_rep
 use crate::raft::transport::wire;
 
 /// The timeout for a Hello request, including connection setup.
-const HELLO_PATIENCE: Duration = Duration::from_secs(1);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a Join request, which may have to wait for a controller election.
-const JOIN_PATIENCE: Duration = Duration::from_secs(10);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the controller leader to commit a change.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a broker to complete the leadership transfers in an Elect request.
-const ELECT_PATIENCE: Duration = Duration::from_secs(10);
+const ELECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the controller leader to report its applied index.
-const BARRIER_PATIENCE: Duration = Duration::from_secs(1);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn empty() -> CallFailed {
     CallFailed("the response is empty".to_owned())
 }
 
 /// Creates a short-lived link to the broker at `address`.
-fn way(network: &Arc<dyn Network>, address: &str, cluster: &str) -> Result<Arc<Link>, CallFailed> {
+fn temporary_link(network: &Arc<dyn Network>, address: &str, cluster: &str) -> Result<Arc<Link>, CallFailed> {
     Link::to_stranger(address, cluster, network).map_err(|error| CallFailed(error.to_string()))
 }
 
@@ -51,12 +51,12 @@ fn peers(wire: Vec<proto::Peer>) -> Vec<Peer> {
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn hello(network: &Arc<dyn Network>, address: &str, me: &Introduction) -> Result<Hello, CallFailed> {
-    let link = way(network, address, "")?;
+pub async fn hello(network: &Arc<dyn Network>, address: &str, me: &Introduction) -> Result<HelloResponse, CallFailed> {
+    let link = temporary_link(network, address, "")?;
     let request = link.request(proto::HelloRequest { me: Some(put_introduction(me)) });
-    let reply = within(HELLO_PATIENCE, client(&link).hello(request)).await?;
+    let reply = call_with_timeout(HELLO_TIMEOUT, client(&link).hello(request)).await?;
     let me = introduction(reply.me).map_err(CallFailed)?;
-    Ok(Hello { me, peers: peers(reply.peers), superseded: reply.superseded, removed: reply.removed })
+    Ok(HelloResponse { me, peers: peers(reply.peers), superseded: reply.superseded, removed: reply.removed })
 }
 
 /// Asks the broker at `address` to add this broker to its cluster.
@@ -69,24 +69,24 @@ pub async fn join(
     cluster: &str,
     me: &Introduction,
     endpoints: &Endpoints,
-) -> Result<Joined, CallFailed> {
-    let link = way(network, address, cluster)?;
+) -> Result<JoinOutcome, CallFailed> {
+    let link = temporary_link(network, address, cluster)?;
     let request = link.request(proto::JoinRequest {
         me: Some(put_introduction(me)),
         kafka_host: endpoints.kafka_host.clone(),
         kafka_port: endpoints.kafka_port.into(),
         rack: endpoints.rack.clone(),
     });
-    let reply = within(JOIN_PATIENCE, client(&link).join(request)).await?;
+    let reply = call_with_timeout(JOIN_TIMEOUT, client(&link).join(request)).await?;
     Ok(match reply.outcome.ok_or_else(empty)? {
-        join_reply::Outcome::Joined(joined) => Joined::In {
+        join_reply::Outcome::Joined(joined) => JoinOutcome::In {
             cluster_id: joined.cluster_id,
             controller: Incarnation(joined.controller_incarnation),
             peers: peers(joined.peers),
-            level: Level(joined.level).max(Level::FIRST),
+            level: ClusterVersion(joined.level).max(ClusterVersion::FIRST),
         },
-        join_reply::Outcome::Refused(why) => Joined::Refused(why),
-        join_reply::Outcome::Unavailable(why) => Joined::Unavailable(why),
+        join_reply::Outcome::Refused(why) => JoinOutcome::Refused(why),
+        join_reply::Outcome::Unavailable(why) => JoinOutcome::Unavailable(why),
     })
 }
 
@@ -99,11 +99,11 @@ pub async fn make_ready(
     address: &str,
     cluster: &str,
     directory: DirectoryId,
-    level: Level,
+    level: ClusterVersion,
 ) -> Result<(), CallFailed> {
-    let link = way(network, address, cluster)?;
+    let link = temporary_link(network, address, cluster)?;
     let request = link.request(proto::MakeReadyRequest { level: level.0, directory: directory.0.to_vec().into() });
-    match within(CHANGE_PATIENCE, client(&link).make_ready(request)).await?.refused {
+    match call_with_timeout(CHANGE_TIMEOUT, client(&link).make_ready(request)).await?.refused {
         None => Ok(()),
         Some(why) => Err(CallFailed(why)),
     }
@@ -113,16 +113,16 @@ pub async fn make_ready(
 ///
 /// # Errors
 /// Fails if the leader does not respond or its response is invalid. The change may or may not have been applied in that case.
-pub async fn change(link: &Link, version: RaftIndex, entry: Bytes) -> Result<Changed, CallFailed> {
+pub async fn change(link: &Link, version: RaftIndex, entry: Bytes) -> Result<ChangeOutcome, CallFailed> {
     let crc = crc32c(&[&entry]);
     let request = link.request(proto::ChangeRequest { version: version.0, entry, crc });
-    let reply = within(CHANGE_PATIENCE, client(link).change(request)).await?;
+    let reply = call_with_timeout(CHANGE_TIMEOUT, client(link).change(request)).await?;
     Ok(match reply.outcome.ok_or_else(empty)? {
-        change_reply::Outcome::Applied(index) => Changed::Applied(RaftIndex(index)),
-        change_reply::Outcome::Conflict(version) => Changed::Conflict(RaftIndex(version)),
-        change_reply::Outcome::NotLeader(_) => Changed::NotLeader,
-        change_reply::Outcome::Unknown(_) => Changed::Unknown,
-        change_reply::Outcome::Full(_) => Changed::Full,
+        change_reply::Outcome::Applied(index) => ChangeOutcome::Applied(RaftIndex(index)),
+        change_reply::Outcome::Conflict(version) => ChangeOutcome::Conflict(RaftIndex(version)),
+        change_reply::Outcome::NotLeader(_) => ChangeOutcome::NotLeader,
+        change_reply::Outcome::Unknown(_) => ChangeOutcome::Unknown,
+        change_reply::Outcome::Full(_) => ChangeOutcome::Full,
     })
 }
 
@@ -132,7 +132,7 @@ pub async fn change(link: &Link, version: RaftIndex, entry: Bytes) -> Result<Cha
 /// Fails if the broker does not respond or its response is invalid.
 pub async fn barrier(link: &Link) -> Result<Option<RaftIndex>, CallFailed> {
     let request = link.request(proto::BarrierRequest {});
-    let reply = within(BARRIER_PATIENCE, client(link).barrier(request)).await?;
+    let reply = call_with_timeout(BARRIER_TIMEOUT, client(link).barrier(request)).await?;
     Ok(match reply.outcome.ok_or_else(empty)? {
         barrier_reply::Outcome::Applied(index) => Some(RaftIndex(index)),
         barrier_reply::Outcome::NotLeader(_) => None,
@@ -145,7 +145,7 @@ pub async fn barrier(link: &Link) -> Result<Option<RaftIndex>, CallFailed> {
 /// Fails if the broker does not respond or its response is invalid.
 pub async fn await_applied(link: &Link, index: RaftIndex) -> Result<bool, CallFailed> {
     let request = link.request(proto::AwaitAppliedRequest { index: index.0 });
-    Ok(within(BARRIER_PATIENCE, link.coordinators().await_applied(request)).await?.is_applied)
+    Ok(call_with_timeout(BARRIER_TIMEOUT, link.coordinators().await_applied(request)).await?.is_applied)
 }
 
 /// Asks a partition's leader to append a batch of audit log lines. Returns whether the batch was committed.
@@ -154,7 +154,7 @@ pub async fn await_applied(link: &Link, index: RaftIndex) -> Result<bool, CallFa
 /// Fails if the broker does not respond or its response is invalid.
 pub async fn append_audit(link: &Link, partition: PartitionId, batch: Bytes) -> Result<bool, CallFailed> {
     let request = link.request(proto::AppendAuditRequest { partition: Some(wire::put_group(partition)), batch });
-    Ok(within(JOIN_PATIENCE, link.coordinators().append_audit(request)).await?.is_committed)
+    Ok(call_with_timeout(JOIN_TIMEOUT, link.coordinators().append_audit(request)).await?.is_committed)
 }
 
 /// Requests the quorum status from the controller leader. Returns `None` if the broker is not the controller leader.
@@ -163,7 +163,7 @@ pub async fn append_audit(link: &Link, partition: PartitionId, batch: Bytes) -> 
 /// Fails if the broker does not respond or its response is invalid.
 pub async fn quorum(link: &Link) -> Result<Option<Quorum>, CallFailed> {
     let request = link.request(proto::QuorumRequest {});
-    let reply = within(BARRIER_PATIENCE, client(link).quorum(request)).await?;
+    let reply = call_with_timeout(BARRIER_TIMEOUT, client(link).quorum(request)).await?;
     let quorum_reply::Outcome::Quorum(quorum) = reply.outcome.ok_or_else(empty)? else { return Ok(None) };
     let member = |member: proto::QuorumMember| QuorumMember {
         broker: BrokerId(member.broker),
@@ -183,19 +183,19 @@ pub async fn quorum(link: &Link) -> Result<Option<Quorum>, CallFailed> {
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn elect(link: &Link, partitions: &[PartitionId]) -> Result<Vec<Elected>, CallFailed> {
+pub async fn elect(link: &Link, partitions: &[PartitionId]) -> Result<Vec<ElectionOutcome>, CallFailed> {
     let groups = partitions.iter().map(|id| wire::put_group(*id)).collect();
-    let reply = within(ELECT_PATIENCE, client(link).elect(link.request(proto::ElectRequest { groups }))).await?;
+    let reply = call_with_timeout(ELECT_TIMEOUT, client(link).elect(link.request(proto::ElectRequest { groups }))).await?;
     if reply.outcomes.len() != partitions.len() {
         let (asked, told) = (partitions.len(), reply.outcomes.len());
         return Err(CallFailed(format!("the response covers {told} partitions, but {asked} were requested")));
     }
 
     let elected = |outcome: elect_reply::Outcome| match outcome {
-        elect_reply::Outcome::Done => Ok(Elected::Done),
-        elect_reply::Outcome::NotNeeded => Ok(Elected::NotNeeded),
-        elect_reply::Outcome::Unavailable => Ok(Elected::Unavailable),
-        elect_reply::Outcome::NotLeader => Ok(Elected::NotLeader),
+        elect_reply::Outcome::Done => Ok(ElectionOutcome::Done),
+        elect_reply::Outcome::NotNeeded => Ok(ElectionOutcome::NotNeeded),
+        elect_reply::Outcome::Unavailable => Ok(ElectionOutcome::Unavailable),
+        elect_reply::Outcome::NotLeader => Ok(ElectionOutcome::NotLeader),
         elect_reply::Outcome::Unspecified => Err(empty()),
     };
     reply.outcomes().map(elected).collect()

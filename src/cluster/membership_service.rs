@@ -5,11 +5,11 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 use super::messages::{
-    Changed, Elected, Hello, Introduction, Joined, MembershipHandler, PROTOCOL, Quorum, QuorumMember,
+    ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, MembershipHandler, PROTOCOL, Quorum, QuorumMember,
 };
 use super::transaction_calls::{TransactionHandler, serve_holds, serve_join, serve_write_markers};
 use crate::ids::{BrokerId, RaftIndex};
-use crate::machine::controller::{DirectoryId, Endpoints, Level};
+use crate::machine::controller::{DirectoryId, Endpoints, ClusterVersion};
 use crate::protocol::batch::crc32c;
 use crate::raft::transport::proto::membership_server::Membership;
 use crate::raft::transport::proto::{self, barrier_reply, change_reply, elect_reply, join_reply, quorum_reply};
@@ -82,7 +82,7 @@ pub(super) fn introduction(wire: Option<proto::Introduction>) -> Result<Introduc
         address: wire.address,
         seeds: wire.seeds,
         // The first release does not send its highest supported cluster version.
-        newest: Level(wire.newest_level).max(Level::FIRST),
+        newest: ClusterVersion(wire.newest_level).max(ClusterVersion::FIRST),
     })
 }
 
@@ -94,7 +94,7 @@ fn put_peers(peers: Vec<super::Peer>) -> Vec<proto::Peer> {
 impl Membership for MembershipService {
     async fn hello(&self, request: Request<proto::HelloRequest>) -> Result<Response<proto::HelloReply>, Status> {
         let from = introduction(request.into_inner().me).map_err(Status::invalid_argument)?;
-        let Hello { me, peers, superseded, removed } = self.handler.hello(from);
+        let HelloResponse { me, peers, superseded, removed } = self.handler.hello(from);
         let me = Some(put_introduction(&me));
         Ok(Response::new(proto::HelloReply { me, peers: put_peers(peers), superseded, removed }))
     }
@@ -111,14 +111,14 @@ impl Membership for MembershipService {
         let endpoints =
             Endpoints { cluster: from.address.clone(), kafka_host: request.kafka_host, kafka_port, rack: request.rack };
         let outcome = match self.handler.join(from, endpoints).await {
-            Joined::In { cluster_id, controller, peers, level } => join_reply::Outcome::Joined(proto::Joined {
+            JoinOutcome::In { cluster_id, controller, peers, level } => join_reply::Outcome::Joined(proto::Joined {
                 cluster_id,
                 controller_incarnation: controller.0,
                 peers: put_peers(peers),
                 level: level.0,
             }),
-            Joined::Refused(why) => join_reply::Outcome::Refused(why),
-            Joined::Unavailable(why) => join_reply::Outcome::Unavailable(why),
+            JoinOutcome::Refused(why) => join_reply::Outcome::Refused(why),
+            JoinOutcome::Unavailable(why) => join_reply::Outcome::Unavailable(why),
         };
         Ok(Response::new(proto::JoinReply { outcome: Some(outcome) }))
     }
@@ -130,11 +130,11 @@ impl Membership for MembershipService {
             return Err(Status::data_loss("the metadata change was corrupted in transit"));
         }
         let outcome = match self.handler.change(RaftIndex(request.version), request.entry).await {
-            Changed::Applied(index) => change_reply::Outcome::Applied(index.0),
-            Changed::Conflict(version) => change_reply::Outcome::Conflict(version.0),
-            Changed::NotLeader => change_reply::Outcome::NotLeader(true),
-            Changed::Unknown => change_reply::Outcome::Unknown(true),
-            Changed::Full => change_reply::Outcome::Full(true),
+            ChangeOutcome::Applied(index) => change_reply::Outcome::Applied(index.0),
+            ChangeOutcome::Conflict(version) => change_reply::Outcome::Conflict(version.0),
+            ChangeOutcome::NotLeader => change_reply::Outcome::NotLeader(true),
+            ChangeOutcome::Unknown => change_reply::Outcome::Unknown(true),
+            ChangeOutcome::Full => change_reply::Outcome::Full(true),
         };
         Ok(Response::new(proto::ChangeReply { outcome: Some(outcome) }))
     }
@@ -156,18 +156,18 @@ impl Membership for MembershipService {
         let request = request.into_inner();
         let directory = <[u8; 16]>::try_from(&*request.directory)
             .map_err(|_| Status::invalid_argument("the directory id must be 16 bytes long"))?;
-        let refused = self.handler.make_ready(DirectoryId(directory), Level(request.level)).await.err();
+        let refused = self.handler.make_ready(DirectoryId(directory), ClusterVersion(request.level)).await.err();
         Ok(Response::new(proto::MakeReadyReply { refused }))
     }
 
     async fn elect(&self, request: Request<proto::ElectRequest>) -> Result<Response<proto::ElectReply>, Status> {
         self.check(&request)?;
         let partitions = request.into_inner().groups.iter().map(wire::group).collect::<Result<Vec<_>, _>>()?;
-        let told = |elected: Elected| match elected {
-            Elected::Done => elect_reply::Outcome::Done,
-            Elected::NotNeeded => elect_reply::Outcome::NotNeeded,
-            Elected::Unavailable => elect_reply::Outcome::Unavailable,
-            Elected::NotLeader => elect_reply::Outcome::NotLeader,
+        let told = |elected: ElectionOutcome| match elected {
+            ElectionOutcome::Done => elect_reply::Outcome::Done,
+            ElectionOutcome::NotNeeded => elect_reply::Outcome::NotNeeded,
+            ElectionOutcome::Unavailable => elect_reply::Outcome::Unavailable,
+            ElectionOutcome::NotLeader => elect_reply::Outcome::NotLeader,
         };
         let outcomes = self.handler.elect(partitions).await.into_iter().map(|elected| told(elected).into()).collect();
         Ok(Response::new(proto::ElectReply { outcomes }))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::transaction_calls::TransactionHandler;
 use crate::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, Term};
-use crate::machine::controller::{DirectoryId, Endpoints, Level};
+use crate::machine::controller::{DirectoryId, Endpoints, ClusterVersion};
 use crate::net::BoxFuture;
 
 /// The inter-broker protocol version. Brokers with different protocol versions reject each other.
@@ -30,12 +30,12 @@ pub struct Introduction {
     /// The configured seed addresses.
     pub seeds: Vec<String>,
     /// The highest cluster version that the broker supports.
-    pub newest: Level,
+    pub newest: ClusterVersion,
 }
 
 /// The response to a Hello request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hello {
+pub struct HelloResponse {
     /// The identity of the responding broker.
     pub me: Introduction,
     /// The brokers known to the responding broker, including itself.
@@ -48,7 +48,7 @@ pub struct Hello {
 
 /// The response to a request to join or rejoin the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Joined {
+pub enum JoinOutcome {
     /// The broker is now a member of the cluster.
     In {
         /// The cluster's id.
@@ -58,7 +58,7 @@ pub enum Joined {
         /// The brokers of the cluster.
         peers: Vec<Peer>,
         /// The cluster version.
-        level: Level,
+        level: ClusterVersion,
     },
     /// The cluster rejected the broker for the given reason.
     Refused(String),
@@ -68,7 +68,7 @@ pub enum Joined {
 
 /// The outcome of a metadata change sent to the controller leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Changed {
+pub enum ChangeOutcome {
     /// The controller leader has applied the change as the entry at this index.
     Applied(RaftIndex),
     /// The change was computed from stale state and was not applied. Contains the current version.
@@ -109,7 +109,7 @@ pub struct QuorumMember {
 
 /// The outcome of a preferred leader election for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Elected {
+pub enum ElectionOutcome {
     /// The preferred replica is now the leader.
     Done,
     /// The preferred replica was already the leader.
@@ -125,17 +125,17 @@ pub trait MembershipHandler: Send + Sync + 'static {
     /// Records that a broker in `cluster` treats this broker as a member, although this broker has not joined any cluster.
     fn called(&self, cluster: &str);
     /// Handles a Hello request from another broker.
-    fn hello(&self, from: Introduction) -> Hello;
+    fn hello(&self, from: Introduction) -> HelloResponse;
     /// Adds a broker to the cluster, or readmits a returning broker.
-    fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, Joined>;
+    fn join(&self, from: Introduction, endpoints: Endpoints) -> BoxFuture<'_, JoinOutcome>;
     /// Commits an encoded metadata change that another broker computed from the state at `version`.
-    fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, Changed>;
+    fn change(&self, version: RaftIndex, entry: bytes::Bytes) -> BoxFuture<'_, ChangeOutcome>;
     /// Returns the applied index if this broker is the controller leader. The index covers all acknowledged changes.
     fn barrier(&self) -> BoxFuture<'_, Option<RaftIndex>>;
     /// Returns the quorum status if this broker is the controller leader.
     fn quorum(&self) -> Option<Quorum>;
     /// Prepares this broker's data directory for a cluster version, after which older releases refuse to open it. `directory` must match the directory's id. The error is the reason for a rejection.
-    fn make_ready(&self, directory: DirectoryId, level: Level) -> BoxFuture<'_, Result<(), String>>;
+    fn make_ready(&self, directory: DirectoryId, level: ClusterVersion) -> BoxFuture<'_, Result<(), String>>;
     /// Returns the handler for transaction RPCs, or `None` while this broker is starting.
     fn transactions(&self) -> Option<Arc<dyn TransactionHandler>> {
         None
@@ -149,5 +149,5 @@ pub trait MembershipHandler: Send + Sync + 'static {
         Box::pin(async { false })
     }
     /// Transfers leadership of the given partitions to their preferred replicas. Returns the outcomes in the order of `partitions`.
-    fn elect(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Vec<Elected>>;
+    fn elect(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Vec<ElectionOutcome>>;
 }

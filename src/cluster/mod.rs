@@ -16,5 +16,5 @@ pub mod port;
 pub mod transaction_calls;
 
 pub use messages::{
-    Changed, Elected, Hello, Introduction, Joined, MembershipHandler, PROTOCOL, Peer, Quorum, QuorumMember,
+    ChangeOutcome, ElectionOutcome, HelloResponse, Introduction, JoinOutcome, MembershipHandler, PROTOCOL, Peer, Quorum, QuorumMember,
 };

@@ -18,12 +18,12 @@ use crate::raft::transport::serve::{Heard, serve_beats_and_hello, serve_connecti
 use crate::raft::transport::service::Service;
 
 /// The backoff after a failed accept, such as when the process is out of file descriptors.
-const ACCEPT_REST: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent inter-broker connections. Each peer opens up to five, plus short-lived connections for Hello requests.
 const CONNECTIONS_MAX: usize = 4_096;
 
 /// How long a new connection may take to send the first bytes, which identify it as a heartbeat or regular connection.
-const SILENT_MAX: Duration = Duration::from_secs(3);
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The services available on each inter-broker connection.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl Services {
     }
 
     /// Serves a heartbeat connection. Other services are excluded so that they cannot keep the heartbeat thread busy.
-    async fn serve_beats(self, connection: Connection) -> io::Result<()> {
+    async fn serve_heartbeats(self, connection: Connection) -> io::Result<()> {
         let (membership, heard) = self.membership();
         serve_beats_and_hello(self.groups, membership, heard, connection).await
     }
@@ -61,14 +61,14 @@ impl Services {
 /// Serves a connection. Heartbeat connections run on the `beats` runtime, and all others on the current runtime.
 async fn serve_one(services: Services, connection: Connection, beats: &Handle) -> io::Result<()> {
     let (connection, is_for_beats) =
-        timeout(SILENT_MAX, is_for_beats(connection)).await.map_err(|_| io::ErrorKind::TimedOut)??;
+        timeout(FIRST_BYTES_TIMEOUT, is_for_beats(connection)).await.map_err(|_| io::ErrorKind::TimedOut)??;
     if !is_for_beats {
         return services.serve(connection).await;
     }
 
     // The `JoinSet` aborts the task when this future is dropped.
     let mut apart = JoinSet::new();
-    apart.spawn_on(services.serve_beats(connection), beats);
+    apart.spawn_on(services.serve_heartbeats(connection), beats);
     match apart.join_next().await {
         Some(Ok(served)) => served,
         Some(Err(error)) => Err(io::Error::other(error)),
@@ -107,7 +107,7 @@ pub async fn serve(listener: Box<dyn Listener>, mut services: watch::Receiver<Se
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept an inter-broker connection");
-                tokio::time::sleep(ACCEPT_REST).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }

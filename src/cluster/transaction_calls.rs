@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tonic::Status;
 
-use super::call_failed::{CallFailed, within};
+use super::call_failed::{CallFailed, call_with_timeout};
 use crate::ids::{PartitionId, PartitionIndex, ProducerId, ProducerIdentity, Timestamp, TransactionNumber};
 use crate::machine::controller::names::NAME_BYTES_MAX;
-use crate::machine::transactions::{Join, Partitions};
+use crate::machine::transactions::{AddPartitions, Partitions};
 use crate::net::BoxFuture;
 use crate::protocol::batch::crc_matches;
 use crate::protocol::error_code::ErrorCode;
@@ -18,17 +18,17 @@ use crate::raft::transport::proto::{self, join_transaction_request};
 use crate::raft::transport::wire;
 
 /// The timeout for a transaction RPC.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of partitions in one WriteMarkers request.
 pub const MARKERS_AT_ONCE: usize = 4096;
 
 /// The result of adding or verifying partitions: the transaction number and the requested partitions that are not in the transaction, or the coordinator's error.
-pub type Joined = Result<(TransactionNumber, Vec<PartitionId>), ErrorCode>;
+pub type JoinTransactionResult = Result<(TransactionNumber, Vec<PartitionId>), ErrorCode>;
 
 /// Handles transaction RPCs from other brokers. If `relays` is set, the handler forwards the request to the leader.
 pub trait TransactionHandler: Send + Sync + 'static {
     /// Asks the coordinator of the transactional id `id` to add or verify partitions.
-    fn join(&self, id: Text, join: Join, relays: bool) -> BoxFuture<'_, Joined>;
+    fn join(&self, id: Text, join: AddPartitions, relays: bool) -> BoxFuture<'_, JoinTransactionResult>;
     /// Writes a transaction marker to the given partitions. Returns the partitions where the write was not confirmed.
     fn write_markers(
         &self,
@@ -61,7 +61,7 @@ fn short(number: i32) -> Result<i16, Status> {
 ///
 /// # Errors
 /// Fails if the broker does not respond or its response is invalid.
-pub async fn join(link: &Link, id: &Text, join: &Join, relays: bool) -> Result<Joined, CallFailed> {
+pub async fn join(link: &Link, id: &Text, join: &AddPartitions, relays: bool) -> Result<JoinTransactionResult, CallFailed> {
     let topics = join.partitions.topics().map(|(topic, name, partitions)| join_transaction_request::Topic {
         name: name.to_string(),
         partitions: partitions
@@ -78,7 +78,7 @@ pub async fn join(link: &Link, id: &Text, join: &Join, relays: bool) -> Result<J
         relays,
     });
 
-    let reply = within(PATIENCE, link.coordinators().join_transaction(request)).await?;
+    let reply = call_with_timeout(CALL_TIMEOUT, link.coordinators().join_transaction(request)).await?;
     Ok(match ErrorCode(short(reply.error_code)?) {
         ErrorCode::NONE => Ok((TransactionNumber(reply.number), ids(&reply.lacking)?)),
         code => Err(code),
@@ -98,7 +98,7 @@ pub(super) async fn serve_join(
     }
 
     let producer = ProducerIdentity::new(request.producer_id, short(request.producer_epoch)?);
-    let join = Join { producer, partitions, adds: request.adds, connection: None };
+    let join = AddPartitions { producer, partitions, adds: request.adds, connection: None };
     Ok(match handler.join(request.transactional_id.into(), join, request.relays).await {
         Ok((number, lacking)) => {
             proto::JoinTransactionReply { error_code: 0, number: number.0, lacking: put_ids(&lacking) }
@@ -122,7 +122,7 @@ pub async fn write_markers(
         partitions: put_ids(partitions),
         relays,
     });
-    Ok(ids(&within(PATIENCE, link.markers().write_markers(request)).await?.lacking)?)
+    Ok(ids(&call_with_timeout(CALL_TIMEOUT, link.markers().write_markers(request)).await?.lacking)?)
 }
 
 pub(super) async fn serve_write_markers(
@@ -150,7 +150,7 @@ pub async fn holds(
 ) -> Result<Option<bool>, CallFailed> {
     let (coordinator, partition) = (Some(wire::put_group(coordinator)), Some(wire::put_group(partition)));
     let request = link.request(proto::HoldsTransactionRequest { coordinator, producer_id: producer.0, partition });
-    Ok(within(PATIENCE, link.coordinators().holds_transaction(request)).await?.holds)
+    Ok(call_with_timeout(CALL_TIMEOUT, link.coordinators().holds_transaction(request)).await?.holds)
 }
 
 pub(super) async fn serve_holds(

@@ -9,7 +9,7 @@ use super::{Config, KEYS};
 
 /// One configuration key with its value.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
+pub struct ConfigEntry {
     /// The 1-based line number in the file, or `None` if an environment variable sets the key.
     pub line: Option<usize>,
     /// The key as `section.name`. An unknown key may be any string.
@@ -24,7 +24,7 @@ pub struct Entry {
 
 /// Returns the entries of a TOML file in file order, followed by the entries of the `OTTLA_*` environment variables.
 #[must_use]
-pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<Entry> {
+pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<ConfigEntry> {
     let line_of = |position: usize| text.get(..position).map_or(1, |before| before.matches('\n').count() + 1);
     let (table, errors) = DeTable::parse_recoverable(text);
     let broken: Vec<usize> = errors.iter().map(|error| line_of(error.span().map_or(0, |span| span.start))).collect();
@@ -33,15 +33,15 @@ pub fn entries(text: &str, environment: &[(String, String)]) -> Vec<Entry> {
     flatten("", table.get_ref(), &mut found);
     found.sort_by_key(|(position, ..)| *position);
     let of_file = found.into_iter().map(|(position, key, value)| {
-        let (line, taken) = (line_of(position), takes(&key, &RawValue::Toml(value)));
+        let (line, taken) = (line_of(position), accepts_value(&key, &RawValue::Toml(value)));
         let is_taken = taken == Some(true) && !broken.contains(&line);
-        Entry { line: Some(line), key, is_known: taken.is_some(), is_taken, value: plain(value) }
+        ConfigEntry { line: Some(line), key, is_known: taken.is_some(), is_taken, value: to_toml_value(value) }
     });
 
     let of_environment = environment.iter().filter(|(name, _)| name.starts_with("OTTLA_")).map(|(name, value)| {
         let key = KEYS.iter().find(|key| env_name(key) == *name).map_or_else(|| name.clone(), full_name);
-        let taken = takes(&key, &RawValue::Text(value));
-        Entry {
+        let taken = accepts_value(&key, &RawValue::Text(value));
+        ConfigEntry {
             line: None,
             key,
             is_known: taken.is_some(),
@@ -68,7 +68,7 @@ fn flatten<'a>(prefix: &str, table: &'a DeTable<'a>, found: &mut Vec<(usize, Str
 }
 
 /// Returns whether `value` is valid for `key`, or `None` if the key is unknown.
-fn takes(key: &str, value: &RawValue<'_>) -> Option<bool> {
+fn accepts_value(key: &str, value: &RawValue<'_>) -> Option<bool> {
     match key.rsplit_once('.')? {
         (listener::KEY, name) => listener::KEYS
             .contains(&name)
@@ -77,12 +77,12 @@ fn takes(key: &str, value: &RawValue<'_>) -> Option<bool> {
     }
 }
 
-fn plain(value: &DeValue<'_>) -> toml::Value {
+fn to_toml_value(value: &DeValue<'_>) -> toml::Value {
     match value {
         DeValue::String(text) => text.as_ref().into(),
         DeValue::Boolean(yes) => (*yes).into(),
         DeValue::Integer(it) => i64::from_str_radix(it.as_str(), it.radix()).map_or_else(|_| "".into(), Into::into),
-        DeValue::Array(items) => toml::Value::Array(items.iter().map(|item| plain(item.get_ref())).collect()),
+        DeValue::Array(items) => toml::Value::Array(items.iter().map(|item| to_toml_value(item.get_ref())).collect()),
         _ => "".into(),
     }
 }

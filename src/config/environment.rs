@@ -20,7 +20,7 @@ const EQUIVALENTS: [(&str, &str); 16] = [
     ("NUM_PARTITIONS", "OTTLA_TOPICS_PARTITIONS"),
 ];
 /// The `KAFKA_*` variables used by Kafka's shell scripts. They are not broker settings, so they get no hint.
-const OF_SCRIPTS: [&str; 5] = ["HOME", "CLASSPATH", "OPTS", "HEAP_OPTS", "VERSION"];
+const SCRIPT_VARIABLES: [&str; 5] = ["HOME", "CLASSPATH", "OPTS", "HEAP_OPTS", "VERSION"];
 
 /// Returns whether Kubernetes injected this variable for a Service, or Docker injected it for a linked container. For example, a Service named `ottla-admin` produces `OTTLA_ADMIN_PORT`.
 pub(super) fn is_injected(name: &str, value: &str) -> bool {
@@ -43,7 +43,7 @@ pub fn kafka_hint(environment: &[(String, String)]) -> Option<String> {
         let Some(setting) = name.strip_prefix("KAFKA_CFG_").or_else(|| name.strip_prefix("KAFKA_")) else { continue };
         match EQUIVALENTS.iter().find(|(known, _)| *known == setting) {
             Some((_, ours)) => hints.push(format!("{ours} instead of {name}")),
-            None => has_others |= !OF_SCRIPTS.contains(&setting),
+            None => has_others |= !SCRIPT_VARIABLES.contains(&setting),
         }
     }
     hints.sort_unstable();

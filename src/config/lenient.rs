@@ -130,7 +130,7 @@ pub fn address(text: &str) -> Result<HostPort, Option<String>> {
 /// An error for a file that cannot be decoded as text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {what}")]
-pub struct NotText {
+pub struct TextDecodeError {
     /// The 1-based line number of the error.
     pub line: usize,
     /// A description of the problem.
@@ -141,12 +141,12 @@ pub struct NotText {
 ///
 /// # Errors
 /// Fails for any other encoding, because it cannot be identified reliably from the bytes.
-pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+pub fn decode(bytes: &[u8]) -> Result<String, TextDecodeError> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (units, rest) = bytes.as_chunks::<2>();
         let text: Option<String> = char::decode_utf16(units.iter().map(|two| unit(*two))).map(Result::ok).collect();
         text.filter(|_| rest.is_empty())
-            .ok_or_else(|| NotText { line: 1, what: "invalid UTF-16: save it as UTF-8".into() })
+            .ok_or_else(|| TextDecodeError { line: 1, what: "invalid UTF-16: save it as UTF-8".into() })
     };
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
@@ -156,7 +156,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
             None => utf_8(bytes)?.to_owned(),
             Some(at) => {
                 let what = "found a NUL byte, which suggests UTF-16 without a byte order mark: save it as UTF-8".into();
-                return Err(NotText { line: line_of(bytes, at), what });
+                return Err(TextDecodeError { line: line_of(bytes, at), what });
             }
         },
     };
@@ -164,11 +164,11 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
-fn utf_8(bytes: &[u8]) -> Result<&str, NotText> {
+fn utf_8(bytes: &[u8]) -> Result<&str, TextDecodeError> {
     std::str::from_utf8(bytes).map_err(|error| {
         let at = error.valid_up_to();
         let what = format!("byte 0x{:02X} is not UTF-8, but perhaps Latin-1: save it as UTF-8", bytes[at]);
-        NotText { line: line_of(bytes, at), what }
+        TextDecodeError { line: line_of(bytes, at), what }
     })
 }
 

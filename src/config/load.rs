@@ -2,7 +2,7 @@
 
 use super::host_port::HostPort;
 use super::listener::{self, ClientCertificates, Listener};
-use super::problem::{Origin, Problem, Problems};
+use super::problem::{ValueOrigin, Problem, Problems};
 use super::read::{self, Sources};
 use super::security::{CertificateFiles, PeerTls};
 use super::{Config, Kafka};
@@ -22,7 +22,7 @@ impl Config {
         if problems.is_empty() {
             if !config.cluster.seeds.is_empty() && !origins.contains_key(BROKER_ID) {
                 let what = "must be set to a unique value on each broker when cluster.seeds is set".to_owned();
-                problems.push(Problem { origin: Origin::Default, key: BROKER_ID.into(), what, suggestion: None });
+                problems.push(Problem { origin: ValueOrigin::Default, key: BROKER_ID.into(), what, suggestion: None });
             }
 
             // If `[kafka]` contains only `[[kafka.listener]]` tables, the first one replaces the default unauthenticated listener.
@@ -38,7 +38,7 @@ impl Config {
             let found = [config.validate(), config.validate_listeners(), config.validate_security()];
             problems.extend(found.into_iter().flatten().map(|(key, what)| {
                 let key = if has_only_list && key.starts_with("kafka.") { listener::KEY } else { key };
-                let origin = origins.get(key).cloned().unwrap_or(Origin::Default);
+                let origin = origins.get(key).cloned().unwrap_or(ValueOrigin::Default);
                 Problem { origin, key: key.into(), what, suggestion: None }
             }));
         }

@@ -17,12 +17,12 @@ mod read;
 mod security;
 mod value;
 
-pub use entries::{Entry, entries};
+pub use entries::{ConfigEntry, entries};
 pub use environment::kafka_hint;
 pub use host_port::HostPort;
 pub use listener::{ClientCertificates, Listener, Protocol};
 pub use principal_rules::PrincipalRules;
-pub use problem::{Origin, Problem, Problems};
+pub use problem::{ValueOrigin, Problem, Problems};
 pub use read::{Flag, Sources};
 pub use security::{Audit, BROKER_NAME, CertificateFiles, Mechanism, Oauth, PeerTls, Secret, Security, Tls};
 

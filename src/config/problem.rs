@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum ValueOrigin {
     /// The value is the default.
     Default,
     /// The value comes from a line in the configuration file.
@@ -20,7 +20,7 @@ pub enum Origin {
     Flag(&'static str),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ValueOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
@@ -35,7 +35,7 @@ impl fmt::Display for Origin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The source of the offending value.
-    pub origin: Origin,
+    pub origin: ValueOrigin,
     /// The full key, `section.name`. Empty for a TOML syntax error.
     pub key: String,
     /// The error message, phrased to follow the key, such as "must be set".

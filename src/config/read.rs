@@ -7,7 +7,7 @@ use toml::de::{DeTable, DeValue};
 use super::environment::is_injected;
 use super::lenient::describe_confusable;
 use super::listener::{self, Listener};
-use super::problem::{Origin, Problem, nearest};
+use super::problem::{ValueOrigin, Problem, nearest};
 use super::value::RawValue;
 use super::{CertificateFiles, Config, KEYS, Key};
 
@@ -37,7 +37,7 @@ pub struct Sources<'a> {
 }
 
 /// The source of each key that was set, by full key name.
-pub(super) type Origins = BTreeMap<String, Origin>;
+pub(super) type Origins = BTreeMap<String, ValueOrigin>;
 
 struct Reader<'a> {
     config: &'a mut Config,
@@ -56,7 +56,7 @@ pub(super) fn read(sources: &Sources<'_>, config: &mut Config) -> (Origins, Vec<
     }
     for flag in &sources.flags {
         let key = KEYS.iter().find(|key| full_name(key) == flag.key).expect("every flag refers to a key in KEYS");
-        reader.set(key, &RawValue::Text(&flag.value), Origin::Flag(flag.name));
+        reader.set(key, &RawValue::Text(&flag.value), ValueOrigin::Flag(flag.name));
     }
     (reader.origins, reader.problems)
 }
@@ -74,7 +74,7 @@ fn is_section(name: &str) -> bool {
 }
 
 impl Reader<'_> {
-    fn set(&mut self, key: &Key, value: &RawValue<'_>, origin: Origin) {
+    fn set(&mut self, key: &Key, value: &RawValue<'_>, origin: ValueOrigin) {
         match (key.set)(self.config, value) {
             Ok(()) => {
                 self.origins.insert(full_name(key), origin);
@@ -83,13 +83,13 @@ impl Reader<'_> {
         }
     }
 
-    fn problem(&mut self, origin: Origin, key: impl Into<String>, what: impl Into<String>, near: Option<String>) {
+    fn problem(&mut self, origin: ValueOrigin, key: impl Into<String>, what: impl Into<String>, near: Option<String>) {
         self.problems.push(Problem { origin, key: key.into(), what: what.into(), suggestion: near });
     }
 
     fn file(&mut self, name: &str, text: &str) {
         let line_of = |position: usize| text.get(..position).map_or(1, |before| before.matches('\n').count() + 1);
-        let origin = |position: usize| Origin::File { name: name.into(), line: line_of(position) };
+        let origin = |position: usize| ValueOrigin::File { name: name.into(), line: line_of(position) };
         let (table, errors) = DeTable::parse_recoverable(text);
         for error in &errors {
             let at = error.span().map_or(0, |span| span.start);
@@ -136,13 +136,13 @@ impl Reader<'_> {
 
         // The parsed table is sorted by key, so restore file order for the user.
         self.problems.sort_by_key(|problem| match &problem.origin {
-            Origin::File { line, .. } => *line,
+            ValueOrigin::File { line, .. } => *line,
             _ => usize::MAX,
         });
     }
 
     /// Parses all `[[kafka.listener]]` tables. `at` is the byte position of the first one.
-    fn listeners(&mut self, value: &DeValue<'_>, at: usize, origin: &dyn Fn(usize) -> Origin) {
+    fn listeners(&mut self, value: &DeValue<'_>, at: usize, origin: &dyn Fn(usize) -> ValueOrigin) {
         const NO_TABLES: &str = "is a list of tables: write [[kafka.listener]] above each";
         let DeValue::Array(tables) = value else { return self.problem(origin(at), listener::KEY, NO_TABLES, None) };
         self.origins.insert(listener::KEY.to_owned(), origin(at));
@@ -174,7 +174,7 @@ impl Reader<'_> {
 
     fn env(&mut self, name: &str, value: &str) {
         if let Some(key) = KEYS.iter().find(|key| env_name(key) == name) {
-            let origin = Origin::Env(name.into());
+            let origin = ValueOrigin::Env(name.into());
             return match value.contains(char::REPLACEMENT_CHARACTER) {
                 // Do not include the value in the error, because it may be a misplaced secret.
                 true => self.problem(origin, full_name(key), "is not UTF-8", None),
@@ -187,7 +187,7 @@ impl Reader<'_> {
         if is_section(&section) {
             let names: Vec<String> = KEYS.iter().map(env_name).collect();
             let near = nearest(name, names.iter().map(String::as_str)).map(Into::into);
-            self.problem(Origin::Env(name.into()), "", "unknown key", near);
+            self.problem(ValueOrigin::Env(name.into()), "", "unknown key", near);
         }
     }
 }

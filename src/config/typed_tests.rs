@@ -7,7 +7,7 @@ use super::tests::EVERY_KEY;
 use super::*;
 
 /// Prefixes and suffixes that often surround values pasted from a web page or written for another program.
-const AROUND: [(&str, &str); 11] = [
+const SURROUNDING_TEXT: [(&str, &str); 11] = [
     (" ", ""),
     ("\t", "  "),
     ("", "\r"),
@@ -59,13 +59,13 @@ const ZERO_AND_MINUS_ONE: &[(&str, bool, bool)] = &[
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum ValueSource {
     File,
     Environment,
     Flag,
 }
 
-const EVERYWHERE: [Place; 3] = [Place::File, Place::Environment, Place::Flag];
+const EVERYWHERE: [ValueSource; 3] = [ValueSource::File, ValueSource::Environment, ValueSource::Flag];
 
 /// Returns every key with a non-default value.
 fn every_key() -> Vec<(&'static Key, Value)> {
@@ -83,18 +83,18 @@ fn text(value: &Value) -> String {
 }
 
 /// Loads a configuration in which `from` sets `key` to `value`, and all other keys have their values from `EVERY_KEY`.
-fn with(key: &Key, value: &str, from: Place) -> Result<Config, String> {
+fn load_with(key: &Key, value: &str, from: ValueSource) -> Result<Config, String> {
     let others = every_key().into_iter().filter(|(other, _)| full_name(other) != full_name(key));
     let mut env: Vec<_> = others.map(|(other, value)| (env_name(other), text(&value))).collect();
     let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\r', "\\r").replace('\n', "\\n");
     let file = format!("[{}]\n{} = \"{escaped}\"\n", key.section, key.name);
     let mut flags = Vec::new();
     match from {
-        Place::File => {}
-        Place::Environment => env.push((env_name(key), value.to_owned())),
-        Place::Flag => flags.push(Flag { name: "--flag", key: full_name(key).leak(), value: value.to_owned() }),
+        ValueSource::File => {}
+        ValueSource::Environment => env.push((env_name(key), value.to_owned())),
+        ValueSource::Flag => flags.push(Flag { name: "--flag", key: full_name(key).leak(), value: value.to_owned() }),
     }
-    let file = (from == Place::File).then_some(("ottla.toml", &*file));
+    let file = (from == ValueSource::File).then_some(("ottla.toml", &*file));
     let mut config = Config::load(&Sources { file, env, flags }).map_err(|problems| problems.to_string())?;
     // The parser keeps whitespace in `data_dir`, because it may be part of the name. Strip it here, as the code that opens the directory would.
     let data_dir = config.broker.data_dir.to_str().expect("the path is UTF-8");
@@ -109,10 +109,10 @@ fn every_value_is_read_with_what_stands_around_it() {
     let mut wrong = Vec::new();
     for (key, value) in every_key() {
         let value = text(&value);
-        let around = AROUND.iter().map(|(before, behind)| format!("{before}{value}{behind}"));
+        let around = SURROUNDING_TEXT.iter().map(|(before, behind)| format!("{before}{value}{behind}"));
         for typed in std::iter::once(value.clone()).chain(around) {
             for from in EVERYWHERE {
-                let read = with(key, &typed, from);
+                let read = load_with(key, &typed, from);
                 if read != clean {
                     let told = read.err().unwrap_or_else(|| "parsed as a different value without an error".to_owned());
                     wrong.push(format!("{} = {typed:?} ({from:?}): {told}", full_name(key)));
@@ -137,7 +137,7 @@ fn what_is_no_number_is_named_with_its_cause() {
             ("", "an integer from"),
         ] {
             for from in EVERYWHERE {
-                let told = with(key, typed, from).err().unwrap_or_default();
+                let told = load_with(key, typed, from).err().unwrap_or_default();
                 if ![&*full_name(key), typed, cause].iter().all(|part| told.contains(part)) {
                     wrong.push(format!("{} = {typed:?} ({from:?}): {told}", full_name(key)));
                 }
@@ -155,14 +155,14 @@ fn zero_and_minus_one_mean_what_they_do_in_kafka() {
     for ((key, _), (name, zero, minus_one)) in numbers.iter().zip(ZERO_AND_MINUS_ONE) {
         for from in EVERYWHERE {
             for (typed, is_value) in [("0", *zero), ("-1", *minus_one), ("\u{2212}1", *minus_one)] {
-                let read = with(key, typed, from);
+                let read = load_with(key, typed, from);
                 assert_eq!(read.is_ok(), is_value, "{name} = {typed} ({from:?}): {read:?}");
             }
         }
     }
     let topics = |key: &str, typed: &str| {
         let key = KEYS.iter().find(|known| full_name(known) == key).expect("the key exists");
-        with(key, typed, Place::Environment).expect("the value is valid").topics
+        load_with(key, typed, ValueSource::Environment).expect("the value is valid").topics
     };
     assert_eq!(topics("topics.retention_ms", "-1").retention_ms, None, "-1 retains records forever");
     assert_eq!(topics("topics.retention_bytes", "-1").retention_bytes, None, "-1 means no size limit");
@@ -187,7 +187,7 @@ fn a_cause_is_named_where_there_is_one() {
     ] {
         let key = KEYS.iter().find(|known| full_name(known) == key).expect("the key exists");
         for from in EVERYWHERE {
-            let told = with(key, typed, from).expect_err(typed);
+            let told = load_with(key, typed, from).expect_err(typed);
             assert!(told.contains(&full_name(key)) && told.contains(cause), "{told}");
         }
     }

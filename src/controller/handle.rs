@@ -10,12 +10,12 @@ use bytes::Bytes;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
-use crate::cluster::{Changed, calls};
+use crate::cluster::{ChangeOutcome, calls};
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, Term, TopicId};
 use crate::log::Log;
 use crate::machine::access::{Client, Operation, ResourceType};
-use crate::machine::controller::{Controller, Record, record};
-use crate::machine::groups::{KnownTopic, Topics, Viewer};
+use crate::machine::controller::{ClusterMetadata, Record, record};
+use crate::machine::groups::{TopicInfo, Topics, AclIdentity};
 use crate::machine::topic_config::{BrokerValues, TopicConfig, Values};
 use crate::protocol::batch::HEADER_BYTES;
 use crate::protocol::value::Text;
@@ -29,7 +29,7 @@ use crate::sync::{Mutex as StateMutex, order};
 
 /// Notifies this broker's tasks when the controller applies entries.
 #[derive(Debug)]
-pub struct Wake {
+pub struct ControllerObserver {
     changed: Notify,
     applied: watch::Sender<u64>,
     /// The partitions to reconcile with the controller state even though their metadata has not changed.
@@ -38,7 +38,7 @@ pub struct Wake {
     node: Arc<Node>,
 }
 
-impl Wake {
+impl ControllerObserver {
     /// Creates an observer that reports the controller group's voters and terms to `node`.
     #[must_use]
     pub fn new(node: Arc<Node>) -> Arc<Self> {
@@ -62,7 +62,7 @@ impl Wake {
     }
 }
 
-impl Observer for Wake {
+impl Observer for ControllerObserver {
     fn voters(&self, voters: &[BTreeSet<ReplicaId>]) {
         self.node.set_voters(PartitionId::CONTROLLER, voters);
     }
@@ -78,15 +78,15 @@ impl Observer for Wake {
 }
 
 /// How long a change waits for the controller to have a leader.
-const LEADER_PATIENCE: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff before a change is retried.
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How often [`ControllerHandle::wait_served`] polls for partitions that other brokers have started serving.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const SERVED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a caller waits for a change to be committed.
-const COMMIT_PATIENCE: Duration = Duration::from_secs(10);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long this broker may take to catch up with the controller leader.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The controller has no leader or its leader is unreachable. The caller should retry later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -114,8 +114,8 @@ struct ProducerIds {
 /// The interface through which the rest of the broker accesses the controller.
 pub struct ControllerHandle {
     group: Arc<Group>,
-    machine: Arc<StateMutex<Controller, order::Controller>>,
-    wake: Arc<Wake>,
+    machine: Arc<StateMutex<ClusterMetadata, order::Controller>>,
+    wake: Arc<ControllerObserver>,
     order: Arc<Mutex<()>>,
     producer_ids: Mutex<ProducerIds>,
     served: Notify,
@@ -128,8 +128,8 @@ impl ControllerHandle {
     #[must_use]
     pub fn new(
         group: Group,
-        machine: Arc<StateMutex<Controller, order::Controller>>,
-        wake: Arc<Wake>,
+        machine: Arc<StateMutex<ClusterMetadata, order::Controller>>,
+        wake: Arc<ControllerObserver>,
 
         broker: BrokerId,
         fixed: Values,
@@ -169,7 +169,7 @@ impl ControllerHandle {
 
     /// Returns the broker-level defaults for configs that a topic does not override.
     #[must_use]
-    pub fn broker_values<'a>(&'a self, controller: &'a Controller) -> BrokerValues<'a> {
+    pub fn broker_values<'a>(&'a self, controller: &'a ClusterMetadata) -> BrokerValues<'a> {
         BrokerValues {
             dynamic: controller.broker_configs(self.broker),
             dynamic_default: controller.default_broker_configs(),
@@ -179,7 +179,7 @@ impl ControllerHandle {
 
     /// Resolves a topic's effective config from its overrides and this broker's defaults.
     #[must_use]
-    pub fn topic_config(&self, controller: &Controller, topic: &Values) -> TopicConfig {
+    pub fn topic_config(&self, controller: &ClusterMetadata, topic: &Values) -> TopicConfig {
         TopicConfig::resolve(topic, self.broker_values(controller))
     }
 
@@ -190,7 +190,7 @@ impl ControllerHandle {
     }
 
     /// Calls `read` with the committed state. `read` runs under the controller lock and must be fast.
-    pub fn read<T>(&self, read: impl FnOnce(&Controller) -> T) -> T {
+    pub fn read<T>(&self, read: impl FnOnce(&ClusterMetadata) -> T) -> T {
         read(&self.machine.lock())
     }
 
@@ -225,13 +225,13 @@ impl ControllerHandle {
     /// Fails if `decide` rejects the change or the controller is unavailable.
     pub async fn change<T, E>(
         &self,
-        decide: impl Fn(&Controller) -> Result<(Vec<Record>, T), E>,
+        decide: impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E>,
     ) -> Result<T, ChangeError<E>> {
-        let deadline = Instant::now() + LEADER_PATIENCE;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             match self.try_change(&decide).await? {
                 Some(value) => return Ok(value),
-                None if Instant::now() < deadline => tokio::time::sleep(AGAIN_AFTER).await,
+                None if Instant::now() < deadline => tokio::time::sleep(RETRY_BACKOFF).await,
                 None => return Err(Unavailable.into()),
             }
         }
@@ -240,7 +240,7 @@ impl ControllerHandle {
     /// Makes one attempt at a change. Returns `None` if there is currently no leader or the state changed concurrently.
     async fn try_change<T, E>(
         &self,
-        decide: &impl Fn(&Controller) -> Result<(Vec<Record>, T), E>,
+        decide: &impl Fn(&ClusterMetadata) -> Result<(Vec<Record>, T), E>,
     ) -> Result<Option<T>, ChangeError<E>> {
         if self.leads() {
             let Some((order, term)) = self.begin().await else { return Ok(None) };
@@ -249,8 +249,8 @@ impl ControllerHandle {
                 return Ok(self.leads().then_some(value));
             }
             return match self.commit(order, term, record::encode_entry(&records)).await {
-                Changed::Applied(_) => Ok(Some(value)),
-                Changed::NotLeader => Ok(None),
+                ChangeOutcome::Applied(_) => Ok(Some(value)),
+                ChangeOutcome::NotLeader => Ok(None),
                 _ => Err(Unavailable.into()),
             };
         }
@@ -267,9 +267,9 @@ impl ControllerHandle {
             return Ok(Some(value));
         }
         match calls::change(&link, version, record::encode_entry(&records)).await {
-            Ok(Changed::Applied(index)) if self.wait_applied(index).await => Ok(Some(value)),
-            Ok(Changed::Conflict(_) | Changed::NotLeader) => Ok(None),
-            Ok(Changed::Applied(_) | Changed::Unknown | Changed::Full) | Err(_) => Err(Unavailable.into()),
+            Ok(ChangeOutcome::Applied(index)) if self.wait_applied(index).await => Ok(Some(value)),
+            Ok(ChangeOutcome::Conflict(_) | ChangeOutcome::NotLeader) => Ok(None),
+            Ok(ChangeOutcome::Applied(_) | ChangeOutcome::Unknown | ChangeOutcome::Full) | Err(_) => Err(Unavailable.into()),
         }
     }
 
@@ -280,19 +280,19 @@ impl ControllerHandle {
     }
 
     /// Commits a change that another broker computed from the state at `version`, if that version is still current.
-    pub async fn propose(&self, version: RaftIndex, entry: Bytes) -> Changed {
+    pub async fn propose(&self, version: RaftIndex, entry: Bytes) -> ChangeOutcome {
         if record::decode_entry(&entry).is_err() {
             // Never propose an undecodable entry, because no replica could apply it.
-            return Changed::Unknown;
+            return ChangeOutcome::Unknown;
         }
-        let Some((order, term)) = self.begin().await else { return Changed::NotLeader };
-        let newest = self.read(Controller::version);
-        if newest == version { self.commit(order, term, entry).await } else { Changed::Conflict(newest) }
+        let Some((order, term)) = self.begin().await else { return ChangeOutcome::NotLeader };
+        let newest = self.read(ClusterMetadata::version);
+        if newest == version { self.commit(order, term, entry).await } else { ChangeOutcome::Conflict(newest) }
     }
 
     /// Acquires the lock that serializes changes on the leader, and returns it with the current term. All earlier changes are applied by then. Returns `None` if this broker is not the leader or the earlier changes take too long.
     async fn begin(&self) -> Option<(OwnedMutexGuard<()>, Term)> {
-        let order = tokio::time::timeout(LEADER_PATIENCE, Arc::clone(&self.order).lock_owned()).await.ok()?;
+        let order = tokio::time::timeout(LEADER_TIMEOUT, Arc::clone(&self.order).lock_owned()).await.ok()?;
         // Require the term's first entry to be applied, so that the state includes everything committed in earlier terms. If this broker is deposed later, its proposal in this term cannot commit.
         let term = self.group.term().filter(|term| self.wake.term() == Some(*term))?;
         self.leads().then_some((order, term))
@@ -310,7 +310,7 @@ impl ControllerHandle {
     pub async fn wait_applied(&self, index: RaftIndex) -> bool {
         let mut applied = self.wake.applied.subscribe();
         let wait = applied.wait_for(|applied| *applied >= index.0);
-        matches!(tokio::time::timeout(CATCH_UP_PATIENCE, wait).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, wait).await, Ok(Ok(_)))
     }
 
     /// Waits for this broker to apply all committed metadata changes. Returns whether it caught up.
@@ -330,13 +330,13 @@ impl ControllerHandle {
     /// # Errors
     /// Returns the id of a reachable broker that did not catch up in time.
     pub async fn await_everywhere(&self) -> Result<(), BrokerId> {
-        let (node, index, deadline) = (self.node(), self.applied(), Instant::now() + COMMIT_PATIENCE);
+        let (node, index, deadline) = (self.node(), self.applied(), Instant::now() + COMMIT_TIMEOUT);
         let waits = node.peers().addresses().into_iter().map(|(broker, _)| async move {
             while let Some(link) = node.peers().link(broker).filter(|_| !node.is_silent_for(broker, SUSPECT_AFTER)) {
                 match calls::await_applied(&link, index).await {
                     Ok(true) => break,
                     _ if Instant::now() >= deadline => return Err(broker),
-                    _ => tokio::time::sleep(AGAIN_AFTER).await,
+                    _ => tokio::time::sleep(RETRY_BACKOFF).await,
                 }
             }
             Ok(())
@@ -346,7 +346,7 @@ impl ControllerHandle {
 
     /// Like [`Self::catch_up`], but retries for as long as a change would, in case a controller election is in progress.
     pub async fn catch_up_soon(&self) -> bool {
-        let deadline = Instant::now() + LEADER_PATIENCE;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             if self.catch_up().await {
                 return true;
@@ -354,12 +354,12 @@ impl ControllerHandle {
             if Instant::now() >= deadline {
                 return false;
             }
-            tokio::time::sleep(AGAIN_AFTER).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
     /// Proposes a change and waits for the outcome. The proposal runs in a separate task, so that it blocks the next change even if the caller is canceled.
-    async fn commit(&self, order: OwnedMutexGuard<()>, term: Term, entry: Bytes) -> Changed {
+    async fn commit(&self, order: OwnedMutexGuard<()>, term: Term, entry: Bytes) -> ChangeOutcome {
         let group = Arc::clone(&self.group);
         let commit = tokio::spawn(async move {
             let outcome = commit(&group, term, entry).await;
@@ -367,9 +367,9 @@ impl ControllerHandle {
             outcome
         });
         // A leader that is partitioned from its followers does not learn the outcome until it reconnects, so use a timeout.
-        match tokio::time::timeout(COMMIT_PATIENCE, commit).await {
+        match tokio::time::timeout(COMMIT_TIMEOUT, commit).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) | Err(_) => Changed::Unknown,
+            Ok(Err(_)) | Err(_) => ChangeOutcome::Unknown,
         }
     }
 
@@ -381,7 +381,7 @@ impl ControllerHandle {
         let mut ids = self.producer_ids.lock().await;
         if ids.next == ids.end {
             let reserve =
-                |controller: &Controller| controller.decide_producer_ids().map(|(record, block)| (vec![record], block));
+                |controller: &ClusterMetadata| controller.decide_producer_ids().map(|(record, block)| (vec![record], block));
             let block = self.change(reserve).await.map_err(|error| {
                 tracing::warn!(%error, "failed to reserve a block of producer ids");
                 Unavailable
@@ -406,14 +406,14 @@ impl ControllerHandle {
     }
 
     /// Schedules a partition to be reconciled with the controller state, as if its metadata had changed.
-    pub fn look_again(&self, id: PartitionId) {
+    pub fn request_reconcile(&self, id: PartitionId) {
         self.wake.again.lock().insert(id);
         self.wake.changed.notify_one();
     }
 
     /// Returns and clears the partitions passed to [`Self::look_again`] since the last call.
     #[must_use]
-    pub fn take_again(&self) -> BTreeSet<PartitionId> {
+    pub fn take_reconcile_requests(&self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut *self.wake.again.lock())
     }
 
@@ -431,7 +431,7 @@ impl ControllerHandle {
                     return;
                 }
                 // Also poll, because leadership on other brokers is learned from heartbeats, which do not trigger a notification.
-                drop(tokio::time::timeout(LOOK_AGAIN_AFTER, served).await);
+                drop(tokio::time::timeout(SERVED_POLL_INTERVAL, served).await);
             }
         };
         tokio::time::timeout(timeout, wait).await.is_ok()
@@ -468,11 +468,11 @@ impl ControllerHandle {
     }
 }
 
-async fn commit(group: &Group, term: Term, entry: Bytes) -> Changed {
+async fn commit(group: &Group, term: Term, entry: Bytes) -> ChangeOutcome {
     // Reserve disk space before Raft sees the entry, because a failed append would stop the group. Metadata changes may use the reserve on a full disk, since deleting a topic or shortening its retention is how space gets freed.
     let room = u64::try_from(entry.len() + HEADER_BYTES).expect("a length fits");
     if reserve(group.log(), room, Purpose::Commands).await.is_err() {
-        return Changed::Full;
+        return ChangeOutcome::Full;
     }
 
     let (tell, outcome) = tokio::sync::oneshot::channel();
@@ -482,9 +482,9 @@ async fn commit(group: &Group, term: Term, entry: Bytes) -> Changed {
     };
     group.propose(term, Command::Machine(entry), done).await;
     match outcome.await {
-        Ok(Ok(proposed)) => Changed::Applied(proposed.id.index),
-        Ok(Err(ProposeError::NotLeader)) => Changed::NotLeader,
-        Ok(Err(ProposeError::Unknown | ProposeError::Stopped)) | Err(_) => Changed::Unknown,
+        Ok(Ok(proposed)) => ChangeOutcome::Applied(proposed.id.index),
+        Ok(Err(ProposeError::NotLeader)) => ChangeOutcome::NotLeader,
+        Ok(Err(ProposeError::Unknown | ProposeError::Stopped)) | Err(_) => ChangeOutcome::Unknown,
     }
 }
 
@@ -494,11 +494,11 @@ impl Topics for ControllerHandle {
         *self.wake.applied.borrow()
     }
 
-    fn find(&self, name: &str) -> Option<KnownTopic> {
+    fn find(&self, name: &str) -> Option<TopicInfo> {
         self.read(|controller| {
             let topic = controller.topic(name)?;
             let partitions = i32::try_from(topic.partitions.len()).expect("partitions are numbered in 32 bits");
-            Some(KnownTopic { id: topic.id, partitions })
+            Some(TopicInfo { id: topic.id, partitions })
         })
     }
 
@@ -510,7 +510,7 @@ impl Topics for ControllerHandle {
         self.read(|controller| controller.topics().map(|topic| Text::from(&*topic.name)).collect())
     }
 
-    fn is_hidden(&self, name: &str, from: &Viewer) -> bool {
+    fn is_hidden(&self, name: &str, from: &AclIdentity) -> bool {
         let client = Client { principal: &from.principal, address: from.address };
         self.read(|controller| {
             let access = controller.access();

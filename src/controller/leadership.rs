@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
-pub use crate::cluster::Elected;
+pub use crate::cluster::ElectionOutcome;
 use crate::cluster::calls;
 use crate::controller::handle::ControllerHandle;
 use crate::ids::{BrokerId, PartitionId, ReplicaId};
@@ -18,10 +18,10 @@ pub const BEHIND_MAX: u64 = 64;
 /// The maximum number of groups that are processed concurrently.
 pub const AT_ONCE: usize = 64;
 /// How long to wait for the transfer target to catch up, and then again for it to become the leader.
-const PATIENCE: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a transfer is retried while the target catches up.
-const CATCH_UP_LOOK: Duration = Duration::from_millis(100);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts a leadership transfer to `to`, or to any eligible voter if `to` is `None`. Returns whether a transfer was started, in which case this broker stops serving the group.
 pub async fn hand_over(node: &Node, group: &Group, to: Option<ReplicaId>) -> bool {
@@ -55,56 +55,56 @@ pub async fn elect_preferred(
     controller: &ControllerHandle,
     replicas: &ReplicaSet,
     partitions: &[PartitionId],
-) -> Vec<Elected> {
+) -> Vec<ElectionOutcome> {
     let elect = |id: PartitionId| async move {
         let Some(replica) = replicas.get(id).filter(|replica| replica.term().is_some()) else {
-            return Elected::NotLeader;
+            return ElectionOutcome::NotLeader;
         };
         let preferred = controller.read(|controller| controller.replicas(id)?.first().copied());
         match preferred {
-            Some(preferred) if preferred == replica.group().me() => Elected::NotNeeded,
-            Some(preferred) if node.full_disks.is_full(preferred.broker) => Elected::Unavailable,
+            Some(preferred) if preferred == replica.group().me() => ElectionOutcome::NotNeeded,
+            Some(preferred) if node.full_disks.is_full(preferred.broker) => ElectionOutcome::Unavailable,
             Some(preferred) => elect_one(node, &replica, preferred).await,
-            None => Elected::NotNeeded,
+            None => ElectionOutcome::NotNeeded,
         }
     };
 
     let distinct: BTreeSet<PartitionId> = partitions.iter().copied().collect();
     let outcomes = futures::stream::iter(distinct).map(|id| async move { (id, elect(id).await) });
-    let outcomes: std::collections::BTreeMap<PartitionId, Elected> = outcomes.buffer_unordered(AT_ONCE).collect().await;
+    let outcomes: std::collections::BTreeMap<PartitionId, ElectionOutcome> = outcomes.buffer_unordered(AT_ONCE).collect().await;
     partitions.iter().map(|id| outcomes[id]).collect()
 }
 
 /// Like [`elect_preferred`], for partitions that another broker leads.
-pub async fn elect_elsewhere(node: &Node, leader: BrokerId, partitions: &[PartitionId]) -> Vec<Elected> {
+pub async fn elect_elsewhere(node: &Node, leader: BrokerId, partitions: &[PartitionId]) -> Vec<ElectionOutcome> {
     let asked = match node.peers().link(leader) {
         Some(link) => calls::elect(&link, partitions).await.map_err(|error| error.to_string()),
         None => Err("the broker's address is unknown".to_owned()),
     };
     asked.unwrap_or_else(|error| {
         tracing::warn!(leader = leader.0, error, "failed to request leadership transfers from a broker");
-        vec![Elected::Unavailable; partitions.len()]
+        vec![ElectionOutcome::Unavailable; partitions.len()]
     })
 }
 
-async fn elect_one(node: &Node, replica: &Replica, preferred: ReplicaId) -> Elected {
+async fn elect_one(node: &Node, replica: &Replica, preferred: ReplicaId) -> ElectionOutcome {
     let id = replica.id();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TRANSFER_TIMEOUT;
     while !hand_over(node, replica.group(), Some(preferred)).await {
         if !node.is_alive(preferred.broker) || replica.term().is_none() || Instant::now() >= deadline {
-            return Elected::Unavailable;
+            return ElectionOutcome::Unavailable;
         }
         // A Raft heartbeat makes a replica that has just come back start catching up.
         replica.group().heartbeat().await;
-        tokio::time::sleep(CATCH_UP_LOOK).await;
+        tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
     }
 
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TRANSFER_TIMEOUT;
     while Instant::now() < deadline {
         if node.leader(id).is_some_and(|(leader, _)| leader == preferred.broker) {
-            return Elected::Done;
+            return ElectionOutcome::Done;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
     }
-    Elected::Unavailable
+    ElectionOutcome::Unavailable
 }

@@ -1,9 +1,9 @@
 //! The consumer group coordinators and the expiration of their committed offsets.
 
 use super::runtime::Coordinators;
-use super::turn::{Turn, Work};
+use super::turn::{CoordinatorRound, Work};
 use crate::ids::{PartitionId, Term, TopicId};
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::machine::groups::offsets::ExpiryCursor;
 use crate::machine::groups::shard::GroupShard;
 use crate::protocol::value::Text;
@@ -12,7 +12,7 @@ use crate::protocol::value::Text;
 pub type GroupCoordinators = Coordinators<GroupShard>;
 
 /// The context in which a group coordinator processes a request.
-pub type GroupTurn<'a> = Turn<'a, GroupShard>;
+pub type GroupRound<'a> = CoordinatorRound<'a, GroupShard>;
 
 impl GroupCoordinators {
     /// Expires obsolete offsets on every coordinator. If `deleted` is set, only removes the offsets of those topics.
@@ -36,14 +36,14 @@ impl GroupCoordinators {
             for topic in deleted.iter().flatten() {
                 let forget = || {
                     let (topic, topics) = (topic.clone(), topics.clone());
-                    move |turn: &mut GroupTurn<'_>| turn.shard.forget_topic(&topic, turn.committed, topics, turn.out)
+                    move |turn: &mut GroupRound<'_>| turn.shard.forget_topic(&topic, turn.committed, topics, turn.out)
                 };
                 while self.forget(id, term, forget()).await.is_some() {}
             }
             let (mut after, mut goes_on) = (None, deleted.is_none());
             while goes_on {
                 let topics = topics.clone();
-                let forget = move |turn: &mut GroupTurn<'_>| {
+                let forget = move |turn: &mut GroupRound<'_>| {
                     turn.shard.expire_offsets(turn.now, &after, turn.committed, topics, turn.out)
                 };
                 after = self.forget(id, term, forget).await;
@@ -58,15 +58,15 @@ impl GroupCoordinators {
         &self,
         id: PartitionId,
         term: Term,
-        forget: impl FnOnce(&mut GroupTurn<'_>) -> ExpiryCursor + Send + 'static,
+        forget: impl FnOnce(&mut GroupRound<'_>) -> ExpiryCursor + Send + 'static,
     ) -> ExpiryCursor {
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
             // Within this term, `topics` knows the topic of every offset: older offsets were committed before the catch-up, and newer ones were validated by this broker. After a term change, another broker may have accepted offsets for newer topics.
             let rest = if turn.term == term { forget(turn) } else { None };
-            turn.out.answer(ticket, Answer::Expired(rest));
+            turn.out.respond(ticket, GroupResponse::Expired(rest));
         });
-        match self.ask(id, true, work).await {
-            Ok(Answer::Expired(rest)) => rest,
+        match self.call(id, true, work).await {
+            Ok(GroupResponse::Expired(rest)) => rest,
             Ok(_) => None,
             Err(error) => {
                 tracing::debug!(partition = %id, %error, "failed to expire offsets; will retry");

@@ -8,20 +8,20 @@ use tokio::time::{Duration, Instant, timeout};
 
 use super::transactions::Transactions;
 use super::turn::Work;
-use crate::cluster::transaction_calls::{self, MARKERS_AT_ONCE, PATIENCE};
+use crate::cluster::transaction_calls::{self, MARKERS_AT_ONCE, CALL_TIMEOUT};
 use crate::flaws::Flaw;
 use crate::ids::{BrokerId, PartitionId};
 use crate::machine::transaction_state::Admission;
-use crate::machine::transactions::{Debt, TransactionShard};
+use crate::machine::transactions::{PendingMarkers, TransactionShard};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::marker::Marker;
-use crate::replica::{Replica, SubmitError, Waited};
+use crate::replica::{Replica, SubmitError, AppendWaitResult};
 
 /// The initial backoff before markers are resent.
-const AGAIN_AFTER: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// The maximum backoff before markers are resent.
-const AGAIN_AFTER_MAX: Duration = Duration::from_millis(250);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(250);
 /// After this delay, a warning is logged with the partition that is blocking the transaction.
 const WARN_AFTER: Duration = Duration::from_secs(30);
 
@@ -30,7 +30,7 @@ impl Transactions {
     pub fn start(self: &Arc<Self>, replica: &Arc<Replica>) -> impl Future<Output = ()> + use<> {
         let this = Arc::clone(self);
         let debts = move |shard: &mut TransactionShard, term| {
-            shard.take_debts(term).into_iter().map(|debt| Box::pin(Arc::clone(&this).deliver(debt)) as _).collect()
+            shard.take_pending_markers(term).into_iter().map(|debt| Box::pin(Arc::clone(&this).deliver(debt)) as _).collect()
         };
         self.coordinators.start(
             replica,
@@ -42,14 +42,14 @@ impl Transactions {
     }
 
     /// Resends a marker until every partition has either written it or been deleted. Returns the work that completes the transaction.
-    async fn deliver(self: Arc<Self>, Debt { id, marker, partitions }: Debt) -> Work<TransactionShard> {
+    async fn deliver(self: Arc<Self>, PendingMarkers { id, marker, partitions }: PendingMarkers) -> Work<TransactionShard> {
         let by_name = |name: &str| self.setup.flaws.has(Flaw::MarkerByName).then(|| self.controller.topic_id(name))?;
         let mut left: Vec<_> = partitions
             .iter()
             .map(|(id, name)| PartitionId { topic: by_name(name).unwrap_or(id.topic), ..id })
             .collect();
 
-        let (mut pause, mut warn_at) = (AGAIN_AFTER, Some(Instant::now() + WARN_AFTER));
+        let (mut pause, mut warn_at) = (RETRY_BACKOFF, Some(Instant::now() + WARN_AFTER));
         loop {
             left = self.send(marker, left).await;
             // Catch up with the controller before treating a partition as deleted, because an unknown topic may have just been created.
@@ -61,7 +61,7 @@ impl Transactions {
                 tracing::warn!(transactional_id = ?id, %partition, "a transaction cannot complete because its marker cannot be written to a partition; will retry");
             }
             tokio::time::sleep(pause).await;
-            pause = (2 * pause).min(AGAIN_AFTER_MAX);
+            pause = (2 * pause).min(RETRY_BACKOFF_MAX);
         }
 
         Box::new(move |turn, ticket| {
@@ -111,7 +111,7 @@ impl Transactions {
     pub(super) async fn write_here(&self, marker: Marker, partitions: &[PartitionId]) -> Vec<PartitionId> {
         // Time out before the caller's RPC does, so that one slow partition does not cause the marker to be resent to all of them.
         let write = |id: PartitionId| async move {
-            (timeout(PATIENCE / 2, self.write_one(marker, id)).await != Ok(true)).then_some(id)
+            (timeout(CALL_TIMEOUT / 2, self.write_one(marker, id)).await != Ok(true)).then_some(id)
         };
         join_all(partitions.iter().copied().map(write)).await.into_iter().flatten().collect()
     }
@@ -146,8 +146,8 @@ impl Transactions {
         let batch = admission.marker().expect("the admission must contain a marker").encode(self.clock.now());
         let header = BatchHeader::parse(&batch).expect("a newly built batch has a valid header");
         match replica.append_as(batch, header, admission).await.outcome(None).await {
-            Waited::Outcome(outcome) => outcome.map(drop),
-            Waited::CutOff | Waited::TimeUp => Err(SubmitError::Unknown),
+            AppendWaitResult::Outcome(outcome) => outcome.map(drop),
+            AppendWaitResult::CutOff | AppendWaitResult::TimeUp => Err(SubmitError::Unknown),
         }
     }
 }

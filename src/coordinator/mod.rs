@@ -13,6 +13,6 @@ pub mod runtime;
 mod transactions;
 mod turn;
 
-pub use groups::{GroupCoordinators, GroupTurn};
-pub use runtime::{Coordinators, NoAnswer, Tamper, Turn, Work};
+pub use groups::{GroupCoordinators, GroupRound};
+pub use runtime::{Coordinators, CoordinatorError, CoordinatorFaultHook, CoordinatorRound, Work};
 pub use transactions::Transactions;

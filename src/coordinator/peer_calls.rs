@@ -1,15 +1,15 @@
 //! Handles transaction RPCs from other brokers. A request is forwarded at most once.
 
 use super::transactions::Transactions;
-use crate::cluster::transaction_calls::{Joined, TransactionHandler};
+use crate::cluster::transaction_calls::{JoinTransactionResult, TransactionHandler};
 use crate::ids::{PartitionId, ProducerId};
-use crate::machine::transactions::Join;
+use crate::machine::transactions::AddPartitions;
 use crate::net::BoxFuture;
 use crate::protocol::marker::Marker;
 use crate::protocol::value::Text;
 
 impl TransactionHandler for Transactions {
-    fn join(&self, id: Text, join: Join, relays: bool) -> BoxFuture<'_, Joined> {
+    fn join(&self, id: Text, join: AddPartitions, relays: bool) -> BoxFuture<'_, JoinTransactionResult> {
         Box::pin(
             async move { if relays { self.join_by(&id, join, false).await } else { self.join_here(&id, join).await } },
         )

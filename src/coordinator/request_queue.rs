@@ -23,25 +23,25 @@ pub(super) struct Request<S: Shard> {
     is_report: bool,
 }
 
-struct Waiting<S: Shard> {
+struct QueueState<S: Shard> {
     requests: VecDeque<Request<S>>,
     is_closed: bool,
 }
 
 /// The sending side of a coordinator's request queue. The queue is unbounded, because requests blocked on a full queue would use just as much memory and their arrival times would be unknown to the coordinator.
 pub(super) struct RequestQueue<S: Shard> {
-    waiting: Mutex<Waiting<S>>,
+    waiting: Mutex<QueueState<S>>,
     came: Notify,
 }
 
 impl<S: Shard> RequestQueue<S> {
     pub(super) fn new() -> Arc<Self> {
-        let waiting = Waiting { requests: VecDeque::new(), is_closed: false };
+        let waiting = QueueState { requests: VecDeque::new(), is_closed: false };
         Arc::new(Self { waiting: Mutex::new(waiting), came: Notify::new() })
     }
 
     /// Enqueues a request. Returns `None` if the coordinator has stopped.
-    pub(super) fn ask(&self, work: Work<S>, alone: bool) -> Option<oneshot::Receiver<S::Answer>> {
+    pub(super) fn enqueue(&self, work: Work<S>, alone: bool) -> Option<oneshot::Receiver<S::Answer>> {
         self.push(work, alone, false)
     }
 
@@ -76,7 +76,7 @@ impl<S: Shard> RequestQueue<S> {
         drop(requests);
     }
 
-    fn send_clients_away(&self) {
+    fn reject_client_requests(&self) {
         let mut waiting = self.waiting.lock();
         let (reports, of_clients) = waiting.requests.drain(..).partition(|request| request.is_report);
         waiting.requests = reports;
@@ -84,7 +84,7 @@ impl<S: Shard> RequestQueue<S> {
         drop(of_clients);
     }
 
-    fn send_away(&self) {
+    fn reject_all(&self) {
         let requests = std::mem::take(&mut self.waiting.lock().requests);
         drop(requests);
     }
@@ -121,13 +121,13 @@ impl<S: Shard> RequestReceiver<S> {
     }
 
     /// Like [`Self::send_away`], but keeps the internal reports. Use this when the shard stays loaded.
-    pub(super) fn send_clients_away(&self) {
-        self.0.send_clients_away();
+    pub(super) fn reject_client_requests(&self) {
+        self.0.reject_client_requests();
     }
 
     /// Drops all pending requests, so that clients retry on this or another broker. Internal reports are dropped too, because the shard is about to be reloaded.
-    pub(super) fn send_away(&self) {
-        self.0.send_away();
+    pub(super) fn reject_all(&self) {
+        self.0.reject_all();
     }
 
     /// Returns whether this coordinator was stopped or replaced.
@@ -142,6 +142,6 @@ impl<S: Shard> Drop for RequestReceiver<S> {
     }
 }
 
-#[cfg(all(test, feature = "interleave"))]
+#[cfg(test)]
 #[path = "request_queue_interleavings.rs"]
 mod interleavings;

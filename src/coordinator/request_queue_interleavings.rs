@@ -9,7 +9,7 @@ use shuttle::future::block_on;
 use shuttle::thread;
 
 use super::*;
-use crate::coordinator::{GroupCoordinators, NoAnswer};
+use crate::coordinator::{GroupCoordinators, CoordinatorError};
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use crate::machine::groups::Ticket;
 use crate::machine::groups::shard::GroupShard;
@@ -21,7 +21,7 @@ const CLIENTS: usize = 2;
 
 /// How a coordinator's task ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ends {
+enum TaskExit {
     /// The task exits when it sees that the queue is closed.
     WhenStopped,
     /// The task exits during its second round, as if it panicked or the broker dropped it.
@@ -29,7 +29,7 @@ enum Ends {
 }
 
 /// Runs a fake coordinator task. Its first round never commits, as if the leader were partitioned from its followers.
-async fn coordinate(receiver: RequestReceiver<GroupShard>, ends: Ends, heard: &AtomicUsize) {
+async fn coordinate(receiver: RequestReceiver<GroupShard>, ends: TaskExit, heard: &AtomicUsize) {
     let mut waiting = BTreeMap::new();
     for turn in 0.. {
         waiting.clear();
@@ -45,15 +45,15 @@ async fn coordinate(receiver: RequestReceiver<GroupShard>, ends: Ends, heard: &A
         match turn {
             0 => {
                 waiting.clear();
-                receiver.send_away();
+                receiver.reject_all();
             }
-            1 if ends == Ends::InATurn => return,
+            1 if ends == TaskExit::InATurn => return,
             _ => std::mem::take(&mut waiting).into_values().for_each(|tell| drop(tell.send(ErrorCode::NONE.into()))),
         }
     }
 }
 
-fn requests_are_answered_or_sent_away(ends: Ends) {
+fn requests_are_answered_or_sent_away(ends: TaskExit) {
     explore(move || {
         let (coordinators, heard) = (Arc::new(GroupCoordinators::new(None)), Arc::new(AtomicUsize::new(0)));
         let receiver = coordinators.open(ID);
@@ -65,7 +65,7 @@ fn requests_are_answered_or_sent_away(ends: Ends) {
             let coordinators = Arc::clone(&coordinators);
             // If a client waits forever, the scheduler reports a deadlock.
             thread::spawn(move || {
-                let ask = || block_on(coordinators.ask(ID, false, Box::new(|_, _| ())));
+                let ask = || block_on(coordinators.call(ID, false, Box::new(|_, _| ())));
                 [ask(), ask()]
             })
         };
@@ -73,17 +73,17 @@ fn requests_are_answered_or_sent_away(ends: Ends) {
         coordinators.stop(ID);
         let told: Vec<_> = clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
         task.join().unwrap();
-        let not_taken_in = told.iter().filter(|told| **told == Err(NoAnswer::NotHere)).count();
+        let not_taken_in = told.iter().filter(|told| **told == Err(CoordinatorError::NotHere)).count();
         assert!(heard.load(Ordering::Relaxed) + not_taken_in <= told.len(), "{told:?}");
     });
 }
 
 #[test]
 fn interleaved_requests_to_a_coordinator_that_stops_are_answered_or_sent_away() {
-    requests_are_answered_or_sent_away(Ends::WhenStopped);
+    requests_are_answered_or_sent_away(TaskExit::WhenStopped);
 }
 
 #[test]
 fn interleaved_requests_to_a_coordinator_that_dies_are_answered_or_sent_away() {
-    requests_are_answered_or_sent_away(Ends::InATurn);
+    requests_are_answered_or_sent_away(TaskExit::InATurn);
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use super::request_queue::{Request, RequestQueue, RequestReceiver};
-pub use super::turn::{Turn, Work};
+pub use super::turn::{CoordinatorRound, Work};
 use crate::clock::Clock;
 use crate::ids::{PartitionId, Term};
 use crate::log::disk::{Disk, Lane};
@@ -24,26 +24,26 @@ use crate::protocol::compression::Compression;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::record::{BatchBuilder, NewRecord};
 use crate::raft::reserve::Purpose;
-use crate::replica::{Replica, Waited};
+use crate::replica::{Replica, AppendWaitResult};
 use crate::sync::{Mutex, RwLock, end_broker_on_panic};
 
 /// The number of records loaded per step. No entry can be applied while a step is running.
 const RECORDS_PER_STEP: usize = 2_000;
-const REQUESTS_PER_TURN: usize = 1024;
+const REQUESTS_PER_ROUND: usize = 1024;
 /// The backoff after a failed commit.
-const REST_AFTER_FAILURE: Duration = Duration::from_millis(200);
+const FAILURE_BACKOFF: Duration = Duration::from_millis(200);
 /// The maximum backoff of a coordinator that panics every time it loads its records.
-const REST_MAX: Duration = Duration::from_secs(60);
+const FAILURE_BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// The polling interval while waiting for an uncertain lease.
 const LEASE_PAUSE: Duration = Duration::from_millis(20);
 /// A round accepts no more requests once its records reach this size.
-const TURN_BYTES_MAX: usize = 4 << 20;
+const ROUND_BYTES_MAX: usize = 4 << 20;
 /// The maximum size of a batch, so that it fits in a segment. A single record may exceed this limit.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// The reason why a coordinator did not respond to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoAnswer {
+pub enum CoordinatorError {
     /// This broker is not the coordinator for the partition.
     #[error("this broker is not the coordinator for the partition")]
     NotHere,
@@ -52,17 +52,17 @@ pub enum NoAnswer {
     NotCommitted,
 }
 
-impl From<NoAnswer> for ErrorCode {
-    fn from(error: NoAnswer) -> Self {
+impl From<CoordinatorError> for ErrorCode {
+    fn from(error: CoordinatorError) -> Self {
         match error {
-            NoAnswer::NotHere => Self::NOT_COORDINATOR,
-            NoAnswer::NotCommitted => Self::COORDINATOR_NOT_AVAILABLE,
+            CoordinatorError::NotHere => Self::NOT_COORDINATOR,
+            CoordinatorError::NotCommitted => Self::COORDINATOR_NOT_AVAILABLE,
         }
     }
 }
 
 /// A hook that lets the simulation inject failures and planted bugs into a coordinator's loads and commits. Not used in production.
-pub trait Tamper<S: Shard>: Send + Sync + 'static {
+pub trait CoordinatorFaultHook<S: Shard>: Send + Sync + 'static {
     /// Returns the records to load a partition's shard from, or `None` to use the committed records.
     fn loads(&self, _id: PartitionId, _committed: &LastValues) -> Option<LastValues> {
         None
@@ -80,20 +80,20 @@ pub trait Tamper<S: Shard>: Send + Sync + 'static {
 }
 
 /// Returns one future for each new delivery that a shard must make to other partitions. Called only when all of the shard's changes are committed. The futures run concurrently with the coordinator's rounds, and each resolves to the work that reports its completion to the shard. They are dropped along with the shard.
-pub type Debts<S> = Box<dyn Fn(&mut S, Term) -> Vec<BoxFuture<'static, Work<S>>> + Send + Sync>;
+pub type DeliverySource<S> = Box<dyn Fn(&mut S, Term) -> Vec<BoxFuture<'static, Work<S>>> + Send + Sync>;
 
 /// The coordinators of one kind on this broker, by partition.
 pub struct Coordinators<S: Shard> {
     queues: RwLock<BTreeMap<PartitionId, Arc<RequestQueue<S>>>>,
     /// A lock per partition, held by its coordinator task. A new task only loads the shard after the previous task and its proposals have finished.
     turns: Mutex<HashMap<PartitionId, Arc<tokio::sync::Mutex<()>>>>,
-    tamper: Option<Arc<dyn Tamper<S>>>,
+    tamper: Option<Arc<dyn CoordinatorFaultHook<S>>>,
 }
 
 impl<S: Shard> Coordinators<S> {
     /// Creates an empty set of coordinators. `tamper` is only set in simulations.
     #[must_use]
-    pub fn new(tamper: Option<Arc<dyn Tamper<S>>>) -> Self {
+    pub fn new(tamper: Option<Arc<dyn CoordinatorFaultHook<S>>>) -> Self {
         Self { queues: RwLock::default(), turns: Mutex::default(), tamper }
     }
 
@@ -101,10 +101,10 @@ impl<S: Shard> Coordinators<S> {
     ///
     /// # Errors
     /// Fails if the coordinator is not on this broker, stops, or cannot commit.
-    pub async fn ask(&self, id: PartitionId, alone: bool, work: Work<S>) -> Result<S::Answer, NoAnswer> {
+    pub async fn call(&self, id: PartitionId, alone: bool, work: Work<S>) -> Result<S::Answer, CoordinatorError> {
         let queue = self.queues.read().get(&id).cloned();
-        let answer = queue.and_then(|queue| queue.ask(work, alone)).ok_or(NoAnswer::NotHere)?;
-        answer.await.map_err(|_| NoAnswer::NotCommitted)
+        let answer = queue.and_then(|queue| queue.enqueue(work, alone)).ok_or(CoordinatorError::NotHere)?;
+        answer.await.map_err(|_| CoordinatorError::NotCommitted)
     }
 
     /// Runs `look` on a partition's coordinator, and returns its result once the state that it observed is committed.
@@ -114,8 +114,8 @@ impl<S: Shard> Coordinators<S> {
     pub async fn inspect<T: Send + 'static>(
         &self,
         id: PartitionId,
-        look: impl FnOnce(&mut Turn<'_, S>) -> T + Send + 'static,
-    ) -> Result<T, NoAnswer>
+        look: impl FnOnce(&mut CoordinatorRound<'_, S>) -> T + Send + 'static,
+    ) -> Result<T, CoordinatorError>
     where
         S::Answer: From<ErrorCode>,
     {
@@ -123,10 +123,10 @@ impl<S: Shard> Coordinators<S> {
         let work: Work<S> = Box::new(move |turn, ticket| {
             // The receiver is gone if the caller was canceled.
             let _ = tell.send(look(turn));
-            turn.out.answer(ticket, ErrorCode::NONE);
+            turn.out.respond(ticket, ErrorCode::NONE);
         });
-        self.ask(id, false, work).await?;
-        seen.await.map_err(|_| NoAnswer::NotCommitted)
+        self.call(id, false, work).await?;
+        seen.await.map_err(|_| CoordinatorError::NotCommitted)
     }
 
     /// Creates a new request queue for a partition and closes the previous one.
@@ -144,7 +144,7 @@ impl<S: Shard> Coordinators<S> {
         clock: Arc<dyn Clock>,
         disk: Arc<dyn Disk>,
         setup: S::Setup,
-        debts: Option<Debts<S>>,
+        debts: Option<DeliverySource<S>>,
     ) -> impl Future<Output = ()> + use<S> {
         let receiver = self.open(replica.id());
         let task = Task {
@@ -185,7 +185,7 @@ impl<S: Shard> Coordinators<S> {
 }
 
 /// An error loading a shard.
-enum NotRead {
+enum ShardLoadError {
     /// The coordinator or the broker has stopped.
     Over,
     /// The thread that was loading the shard panicked.
@@ -197,8 +197,8 @@ struct Task<S: Shard> {
     clock: Arc<dyn Clock>,
     disk: Arc<dyn Disk>,
     setup: S::Setup,
-    debts: Option<Debts<S>>,
-    tamper: Option<Arc<dyn Tamper<S>>>,
+    debts: Option<DeliverySource<S>>,
+    tamper: Option<Arc<dyn CoordinatorFaultHook<S>>>,
     began: Instant,
     /// The term in which the shard was loaded.
     term: Term,
@@ -206,9 +206,9 @@ struct Task<S: Shard> {
 }
 
 /// The response channels of the requests that are in progress, by ticket.
-type Waiting<A> = BTreeMap<Ticket, oneshot::Sender<A>>;
+type PendingResponses<A> = BTreeMap<Ticket, oneshot::Sender<A>>;
 
-fn tell<A>(waiting: &mut Waiting<A>, answers: Vec<(Ticket, A)>) {
+fn send_responses<A>(waiting: &mut PendingResponses<A>, answers: Vec<(Ticket, A)>) {
     for (ticket, answer) in answers {
         if let Some(tell) = waiting.remove(&ticket) {
             // The receiver is gone if the client has disconnected.
@@ -219,7 +219,7 @@ fn tell<A>(waiting: &mut Waiting<A>, answers: Vec<(Ticket, A)>) {
 
 impl<S: Shard> Task<S> {
     async fn run(mut self, receiver: RequestReceiver<S>) {
-        let mut waiting = Waiting::new();
+        let mut waiting = PendingResponses::new();
         loop {
             // Dropping the senders makes clients retry the requests that were not committed.
             waiting.clear();
@@ -230,14 +230,14 @@ impl<S: Shard> Task<S> {
             let Some(term) = replica.term() else {
                 // Make clients retry while the lease is uncertain. The queue is closed if another broker takes over.
                 drop(replica);
-                receiver.send_away();
+                receiver.reject_all();
                 tokio::time::sleep(LEASE_PAUSE).await;
                 continue;
             };
             drop(replica);
             let Some(mut shard) = self.load(&receiver).await else { return };
             self.term = term;
-            if !self.is_still_led(&receiver).await {
+            if !self.is_still_leader(&receiver).await {
                 continue;
             }
             let mut deliveries = JoinSet::new();
@@ -250,20 +250,20 @@ impl<S: Shard> Task<S> {
                 let Some(replica) = self.replica.upgrade() else { return };
                 if replica.term() != Some(term) {
                     // The lease may return without a notification. The queue is closed if another broker takes over.
-                    receiver.send_away();
+                    receiver.reject_all();
                     break;
                 }
                 let mut out = Effects::default();
                 let decide = || {
                     self.decide(&replica, &mut shard, &receiver, &mut waiting, &mut out);
                     if let Some(tamper) = &self.tamper {
-                        tell(&mut waiting, tamper.decided(&mut out));
+                        send_responses(&mut waiting, tamper.decided(&mut out));
                     }
                 };
                 if catch_unwind(AssertUnwindSafe(decide)).is_err() {
                     // Catch the panic so that one request cannot crash every broker in turn. Discarding the round is safe because no client has seen its results.
                     tracing::error!(partition = %replica.id(), "a coordinator panicked while handling a request (see the panic above); discarding uncommitted changes and reloading its state");
-                    tokio::time::sleep(REST_AFTER_FAILURE).await;
+                    tokio::time::sleep(FAILURE_BACKOFF).await;
                     break;
                 }
                 let records = std::mem::take(&mut out.records);
@@ -274,10 +274,10 @@ impl<S: Shard> Task<S> {
                 let purpose = if out.may_use_reserve { Purpose::Commands } else { Purpose::Records };
                 if !records.is_empty() && !self.commit(&replica, records, purpose, &mut waiting, &receiver).await {
                     // Back off, because causes such as a full disk do not clear immediately.
-                    tokio::time::sleep(REST_AFTER_FAILURE).await;
+                    tokio::time::sleep(FAILURE_BACKOFF).await;
                     break;
                 }
-                tell(&mut waiting, out.answers);
+                send_responses(&mut waiting, out.answers);
                 // A closed queue receives no heartbeats, so exit before sessions are wrongly expired.
                 if receiver.is_closed() {
                     return;
@@ -298,14 +298,14 @@ impl<S: Shard> Task<S> {
     }
 
     /// Returns whether this replica is still the leader in the term in which the shard was loaded. While the lease is uncertain, this waits instead of reloading, because a reload could take longer than a lease lasts.
-    async fn is_still_led(&mut self, receiver: &RequestReceiver<S>) -> bool {
+    async fn is_still_leader(&mut self, receiver: &RequestReceiver<S>) -> bool {
         while !receiver.is_closed() {
             let Some(replica) = self.replica.upgrade() else { break };
             if let Some(term) = replica.term() {
                 return term == self.term;
             }
             drop(replica);
-            receiver.send_away();
+            receiver.reject_all();
             tokio::time::sleep(LEASE_PAUSE).await;
             // Restart all timeouts, because clients could not reach the coordinator while the lease was uncertain.
             self.began = Instant::now();
@@ -322,19 +322,19 @@ impl<S: Shard> Task<S> {
     }
 
     /// Returns the time up to which all requests have been processed. Sessions are only expired up to that time, because a later heartbeat may still be in the queue.
-    fn heard_until(&self, receiver: &RequestReceiver<S>, now: Now) -> Moment {
+    fn processed_until(&self, receiver: &RequestReceiver<S>, now: Now) -> Moment {
         let before = |at| Moment(self.moment(at).0.saturating_sub(1));
         receiver.oldest().map_or(now.moment, |at| before(at).min(now.moment))
     }
 
     /// Loads the shard, retrying with exponential backoff after a panic so that the bug does not crash every broker in turn. The partition has no coordinator until the load succeeds.
     async fn load(&mut self, receiver: &RequestReceiver<S>) -> Option<S> {
-        let mut rest = REST_AFTER_FAILURE;
+        let mut rest = FAILURE_BACKOFF;
         loop {
             match self.read(receiver).await {
                 Ok(shard) => return Some(shard),
-                Err(NotRead::Over) => return None,
-                Err(NotRead::Bug) => {}
+                Err(ShardLoadError::Over) => return None,
+                Err(ShardLoadError::Bug) => {}
             }
 
             let partition = self.replica.upgrade()?.id();
@@ -344,17 +344,17 @@ impl<S: Shard> Task<S> {
                 if receiver.is_closed() {
                     return None;
                 }
-                receiver.send_away();
+                receiver.reject_all();
             }
-            rest = (2 * rest).min(REST_MAX);
+            rest = (2 * rest).min(FAILURE_BACKOFF_MAX);
         }
     }
 
     /// Makes one attempt to load the shard, in steps on the disk's thread pool. There may be millions of records, so loading them in one go would block the runtime or the applier for too long. Timeouts start once loading is complete.
-    async fn read(&mut self, receiver: &RequestReceiver<S>) -> Result<S, NotRead> {
+    async fn read(&mut self, receiver: &RequestReceiver<S>) -> Result<S, ShardLoadError> {
         let (id, instead) = {
-            let replica = self.replica.upgrade().ok_or(NotRead::Over)?;
-            let loads = |tamper: &Arc<dyn Tamper<S>>| {
+            let replica = self.replica.upgrade().ok_or(ShardLoadError::Over)?;
+            let loads = |tamper: &Arc<dyn CoordinatorFaultHook<S>>| {
                 tamper.loads(replica.id(), replica.machine().lock().values()?).map(Arc::new)
             };
             (replica.id(), self.tamper.as_ref().and_then(loads))
@@ -364,9 +364,9 @@ impl<S: Shard> Task<S> {
         let mut is_done = false;
         while !is_done {
             if receiver.is_closed() {
-                return Err(NotRead::Over);
+                return Err(ShardLoadError::Over);
             }
-            let (replica, instead) = (self.replica.upgrade().ok_or(NotRead::Over)?, instead.clone());
+            let (replica, instead) = (self.replica.upgrade().ok_or(ShardLoadError::Over)?, instead.clone());
             (loading, is_done) = self
                 .on_disk(move || {
                     let machine = replica.machine().lock();
@@ -387,10 +387,10 @@ impl<S: Shard> Task<S> {
         Ok(shard)
     }
 
-    async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, NotRead> {
+    async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ShardLoadError> {
         let (tell, done) = oneshot::channel();
         self.disk.offload(Lane::Read, Box::new(move || drop(tell.send(catch_unwind(AssertUnwindSafe(work))))));
-        done.await.map_err(|_| NotRead::Over)?.map_err(|_| NotRead::Bug)
+        done.await.map_err(|_| ShardLoadError::Over)?.map_err(|_| ShardLoadError::Bug)
     }
 
     /// Waits for requests, or for the next deadline. Returns `false` if the coordinator was stopped.
@@ -418,38 +418,38 @@ impl<S: Shard> Task<S> {
         replica: &Replica,
         shard: &mut S,
         receiver: &RequestReceiver<S>,
-        waiting: &mut Waiting<S::Answer>,
+        waiting: &mut PendingResponses<S::Answer>,
         out: &mut Effects<S::Answer>,
     ) {
         let machine = replica.machine().lock();
         let committed = machine.values().expect("the shard was loaded from these values");
-        self.take_turn(committed, shard, receiver, waiting, out);
+        self.run_round(committed, shard, receiver, waiting, out);
     }
 
-    fn take_turn(
+    fn run_round(
         &mut self,
         committed: &LastValues,
         shard: &mut S,
         receiver: &RequestReceiver<S>,
-        waiting: &mut Waiting<S::Answer>,
+        waiting: &mut PendingResponses<S::Answer>,
         out: &mut Effects<S::Answer>,
     ) {
         let now = self.now();
         let mut bytes = 0;
         let takes_more = |next: &Request<S>, out: &Effects<S::Answer>, bytes: usize| {
-            if next.alone { out.is_read_only() } else { bytes + out.changed_bytes() < TURN_BYTES_MAX }
+            if next.alone { out.is_read_only() } else { bytes + out.changed_bytes() < ROUND_BYTES_MAX }
         };
-        for _ in 0..REQUESTS_PER_TURN {
+        for _ in 0..REQUESTS_PER_ROUND {
             let Some(request) = receiver.next_if(|next| takes_more(next, out, bytes)) else { break };
             let before = out.records.len();
             self.next_ticket += 1;
             let ticket = Ticket(self.next_ticket);
             waiting.insert(ticket, request.tell);
-            (request.work)(&mut Turn { shard, committed, now, term: self.term, out }, ticket);
+            (request.work)(&mut CoordinatorRound { shard, committed, now, term: self.term, out }, ticket);
             bytes += out.records[before..].iter().map(Record::bytes).sum::<usize>();
         }
 
-        shard.expire(now, self.heard_until(receiver, now), out);
+        shard.expire(now, self.processed_until(receiver, now), out);
         shard.end_turn(out);
     }
 
@@ -459,7 +459,7 @@ impl<S: Shard> Task<S> {
         replica: &Arc<Replica>,
         records: Vec<Record>,
         purpose: Purpose,
-        waiting: &mut Waiting<S::Answer>,
+        waiting: &mut PendingResponses<S::Answer>,
         receiver: &RequestReceiver<S>,
     ) -> bool {
         if self.tamper.as_ref().is_some_and(|tamper| tamper.refuses()) {
@@ -486,7 +486,7 @@ impl<S: Shard> Task<S> {
         replica: &Arc<Replica>,
         records: &[Record],
         purpose: Purpose,
-        waiting: &mut Waiting<S::Answer>,
+        waiting: &mut PendingResponses<S::Answer>,
         receiver: &RequestReceiver<S>,
     ) -> bool {
         let timestamp = self.clock.now().0;
@@ -500,11 +500,11 @@ impl<S: Shard> Task<S> {
         let mut appended = replica.append_for(batch, header, Admission::Unverified, purpose).await;
         let outcome = loop {
             match appended.outcome(None).await {
-                Waited::Outcome(outcome) => break outcome,
+                AppendWaitResult::Outcome(outcome) => break outcome,
                 // No further request is processed until the outcome is known, which can take long on a partitioned leader. Fail the pending requests so that clients look up the coordinator again.
-                Waited::CutOff | Waited::TimeUp => {
+                AppendWaitResult::CutOff | AppendWaitResult::TimeUp => {
                     waiting.clear();
-                    receiver.send_clients_away();
+                    receiver.reject_client_requests();
                 }
             }
         };

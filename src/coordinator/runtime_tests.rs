@@ -10,8 +10,8 @@ use crate::log::disk::mem_disk::MemDisk;
 use crate::machine::groups::classic::MemberIdentity;
 use crate::machine::groups::record::{GroupValue, MemberValue, Phase, group_key};
 use crate::machine::groups::shard::GroupShard;
-use crate::machine::groups::{Answer, Effects, KnownTopic, Limits, Setup, Topics};
-use crate::machine::partition::PartitionMachine;
+use crate::machine::groups::{GroupResponse, Effects, TopicInfo, Limits, Setup, Topics};
+use crate::machine::partition::PartitionState;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::replica::full_disk_tests;
@@ -25,7 +25,7 @@ impl Topics for NoTopics {
         0
     }
 
-    fn find(&self, _name: &str) -> Option<KnownTopic> {
+    fn find(&self, _name: &str) -> Option<TopicInfo> {
         None
     }
 
@@ -61,7 +61,7 @@ async fn no_offset_is_forgotten_by_a_broker_that_may_not_know_its_topic() {
         } {
             asked += 1;
             let mut out = Effects::default();
-            let mut turn = Turn { shard: &mut groups, committed: &values, now: NOW, term: Term(2), out: &mut out };
+            let mut turn = CoordinatorRound { shard: &mut groups, committed: &values, now: NOW, term: Term(2), out: &mut out };
             (request.work)(&mut turn, Ticket(asked));
             drop(request.tell.send(out.answers.remove(0).1));
         }
@@ -82,13 +82,13 @@ async fn whoever_waits_does_not_keep_a_stopped_coordinator_going() {
     let id = PartitionId { topic: TopicId([9; 16]), partition: PartitionIndex(0) };
     let coordinators = GroupCoordinators::new(None);
     let receiver = coordinators.open(id);
-    let mut asked = Box::pin(coordinators.ask(id, false, Box::new(|_, _| ())));
+    let mut asked = Box::pin(coordinators.call(id, false, Box::new(|_, _| ())));
     assert_eq!(asked.as_mut().now_or_never(), None);
     let request = receiver.next_if(|_| true).expect("a request was queued");
     coordinators.stop(id);
     assert!(receiver.is_closed(), "stopping the coordinator should close its queue");
     drop(request);
-    assert_eq!(asked.await, Err(NoAnswer::NotCommitted));
+    assert_eq!(asked.await, Err(CoordinatorError::NotCommitted));
 }
 
 /// Creates a coordinator task that has no replica.
@@ -135,39 +135,39 @@ async fn nobody_is_taken_for_dead_while_a_sign_of_life_waits() {
     let id = PartitionId { topic: TopicId([9; 16]), partition: PartitionIndex(0) };
     let receiver = coordinators.open(id);
     let mut turn = |receiver: &RequestReceiver<GroupShard>| {
-        let (mut waiting, mut out) = (Waiting::new(), Effects::default());
-        task.take_turn(&committed, &mut shard, receiver, &mut waiting, &mut out);
-        tell(&mut waiting, out.answers);
+        let (mut waiting, mut out) = (PendingResponses::new(), Effects::default());
+        task.run_round(&committed, &mut shard, receiver, &mut waiting, &mut out);
+        send_responses(&mut waiting, out.answers);
         shard.sizes().map(|(_, members)| members).sum::<usize>()
     };
     tokio::time::advance(Duration::from_secs(9)).await;
     // Each request is large enough to fill a round.
     for number in 0..40_u8 {
         let work: Work<GroupShard> = Box::new(move |turn, ticket| {
-            let value = Some(vec![0; TURN_BYTES_MAX].into());
+            let value = Some(vec![0; ROUND_BYTES_MAX].into());
             turn.out.records.push(Record { key: vec![number].into(), value });
-            turn.out.answer(ticket, ErrorCode::NONE);
+            turn.out.respond(ticket, ErrorCode::NONE);
         });
-        assert_eq!(Box::pin(coordinators.ask(id, false, work)).as_mut().now_or_never(), None);
+        assert_eq!(Box::pin(coordinators.call(id, false, work)).as_mut().now_or_never(), None);
     }
     let beat: Work<GroupShard> = Box::new(|turn, ticket| {
         let member = MemberIdentity { member_id: "m".into(), instance_id: None, generation: 1 };
         turn.shard.heartbeat(turn.now, &"g".into(), ticket, &member, turn.out);
     });
-    let mut beat = Box::pin(coordinators.ask(id, false, beat));
+    let mut beat = Box::pin(coordinators.call(id, false, beat));
     assert_eq!(beat.as_mut().now_or_never(), None);
     tokio::time::advance(Duration::from_secs(5)).await;
     for number in 0..40 {
         assert_eq!(turn(&receiver), 1, "the member was expired in round {number}");
     }
-    assert_eq!((turn(&receiver), beat.await), (1, Ok(Answer::Code(ErrorCode::NONE))));
+    assert_eq!((turn(&receiver), beat.await), (1, Ok(GroupResponse::Code(ErrorCode::NONE))));
     tokio::time::advance(Duration::from_secs(10)).await;
     assert_eq!(turn(&receiver), 0, "the member should expire without heartbeats");
 }
 
 #[tokio::test(start_paused = true)]
 async fn groups_are_read_once_a_term_however_short_the_lease() {
-    let fresh = PartitionMachine::coordinator();
+    let fresh = PartitionState::coordinator();
     let life = full_disk_tests::open(MemDisk::inline(), full_disk_tests::config(&[]), fresh).await;
     let (replica, threads) = (&life.replica, MemDisk::queued());
     let coordinators = GroupCoordinators::new(None);
@@ -175,7 +175,7 @@ async fn groups_are_read_once_a_term_however_short_the_lease() {
     let task = coordinators.start(replica, clock, disk, setup(), None);
     let task = tokio::spawn(task);
     let ask =
-        || coordinators.ask(replica.id(), false, Box::new(|turn, ticket| turn.out.answer(ticket, ErrorCode::NONE)));
+        || coordinators.call(replica.id(), false, Box::new(|turn, ticket| turn.out.respond(ticket, ErrorCode::NONE)));
     let term = replica.term();
     assert!(term.is_some());
     // Loading takes two disk jobs: one reads the groups and one builds the shard.
@@ -186,7 +186,7 @@ async fn groups_are_read_once_a_term_however_short_the_lease() {
         replica.serves(None);
         assert!(threads.run_next());
     }
-    assert_eq!(ask().await, Err(NoAnswer::NotCommitted), "requests should fail without a lease");
+    assert_eq!(ask().await, Err(CoordinatorError::NotCommitted), "requests should fail without a lease");
     replica.serves(term);
     let mut asked = Box::pin(ask());
     let answer = loop {
@@ -196,7 +196,7 @@ async fn groups_are_read_once_a_term_however_short_the_lease() {
         assert_eq!(threads.waiting_jobs(), 0, "the groups should not be reloaded");
         tokio::time::sleep(LEASE_PAUSE).await;
     };
-    assert_eq!(answer, Ok(Answer::Code(ErrorCode::NONE)));
+    assert_eq!(answer, Ok(GroupResponse::Code(ErrorCode::NONE)));
     coordinators.stop_all();
     task.await.expect("the coordinator task should not panic");
 }
@@ -204,15 +204,15 @@ async fn groups_are_read_once_a_term_however_short_the_lease() {
 #[tokio::test(start_paused = true)]
 async fn a_bug_that_is_met_while_groups_are_read_leaves_one_partition_without_a_coordinator() {
     // This is not a coordinator state machine, so loading groups from it panics.
-    let fresh = PartitionMachine::default();
+    let fresh = PartitionState::default();
     let life = full_disk_tests::open(MemDisk::inline(), full_disk_tests::config(&[]), fresh).await;
     let coordinators = GroupCoordinators::new(None);
     let (clock, disk) = (Arc::new(crate::clock::SystemClock), Arc::new(MemDisk::inline()));
     let task = coordinators.start(&life.replica, clock, disk, setup(), None);
     let task = tokio::spawn(task);
     for _ in 0..20 {
-        let asked = coordinators.ask(life.replica.id(), false, Box::new(|_, _| panic!("no request should be processed"))).await;
-        assert_eq!(asked, Err(NoAnswer::NotCommitted), "the task should keep running and reject requests");
+        let asked = coordinators.call(life.replica.id(), false, Box::new(|_, _| panic!("no request should be processed"))).await;
+        assert_eq!(asked, Err(CoordinatorError::NotCommitted), "the task should keep running and reject requests");
     }
     coordinators.stop_all();
     task.await.expect("the coordinator task should not panic");

@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::groups::GroupCoordinators;
-use super::runtime::{Coordinators, NoAnswer};
+use super::runtime::{Coordinators, CoordinatorError};
 use super::turn::Work;
 use crate::clock::Clock;
-use crate::cluster::transaction_calls::{self, Joined};
+use crate::cluster::transaction_calls::{self, JoinTransactionResult};
 use crate::controller::ControllerHandle;
 use crate::flaws::Flaw;
 use crate::ids::{BrokerId, PartitionId, ProducerId};
 use crate::log::LogError;
 use crate::machine::controller::names::TRANSACTIONS_TOPIC;
-use crate::machine::transactions::{Answer, Join, Request, Setup, Transaction, TransactionShard};
+use crate::machine::transactions::{TxnResponse, AddPartitions, Request, Setup, Transaction, TransactionShard};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::raft::Node;
@@ -117,7 +117,7 @@ impl Transactions {
     ///
     /// # Errors
     /// Fails if the coordinator rejects the request, is not on this broker, or cannot commit.
-    pub async fn ask(&self, id: &Text, request: Request) -> Result<Answer, ErrorCode> {
+    pub async fn call(&self, id: &Text, request: Request) -> Result<TxnResponse, ErrorCode> {
         let partition = self.coordinator_of(id)?;
         let is_full = !matches!(request, Request::End { commits: true, .. }) && self.is_full(partition, id).await;
         let mut spare = None;
@@ -126,28 +126,28 @@ impl Transactions {
             let (id, request) = (id.clone(), request.clone());
             let work: Work<TransactionShard> = Box::new(move |turn, ticket| {
                 if is_full && turn.shard.adds_state(&id, &request) {
-                    return turn.out.answer(ticket, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                    return turn.out.respond(ticket, ErrorCode::COORDINATOR_NOT_AVAILABLE);
                 }
                 turn.shard.handle(turn.now, &id, request, spare, ticket, turn.out);
             });
 
             let answer = if is_early {
-                self.ask_early(partition, work).await
+                self.call_without_commit(partition, work).await
             } else {
-                self.coordinators.ask(partition, false, work).await
+                self.coordinators.call(partition, false, work).await
             };
             match answer? {
-                Answer::NeedsProducerId => {
+                TxnResponse::NeedsProducerId => {
                     spare = Some(self.controller.producer_id().await.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?)
                 }
-                Answer::Code(code) => return Err(code),
+                TxnResponse::Code(code) => return Err(code),
                 answer => return Ok(answer),
             }
         }
     }
 
     /// Implements the planted bug `EndBeforePrepare` by returning the response before its round is committed.
-    async fn ask_early(&self, partition: PartitionId, work: Work<TransactionShard>) -> Result<Answer, NoAnswer> {
+    async fn call_without_commit(&self, partition: PartitionId, work: Work<TransactionShard>) -> Result<TxnResponse, CoordinatorError> {
         let (tell, early) = oneshot::channel();
         let work: Work<TransactionShard> = Box::new(move |turn, ticket| {
             work(turn, ticket);
@@ -156,7 +156,7 @@ impl Transactions {
         tokio::select! {
             biased;
             Ok(Some((_, answer))) = early => Ok(answer),
-            answer = self.coordinators.ask(partition, false, work) => answer,
+            answer = self.coordinators.call(partition, false, work) => answer,
         }
     }
 
@@ -164,9 +164,9 @@ impl Transactions {
     ///
     /// # Errors
     /// Fails if the coordinator rejects the request, is not on this broker, or cannot commit.
-    pub async fn join_here(&self, id: &Text, join: Join) -> Joined {
-        match self.ask(id, Request::Join(join)).await? {
-            Answer::Joined(number, lacking) => Ok((number, lacking)),
+    pub async fn join_here(&self, id: &Text, join: AddPartitions) -> JoinTransactionResult {
+        match self.call(id, Request::Join(join)).await? {
+            TxnResponse::Joined(number, lacking) => Ok((number, lacking)),
             other => panic!("unexpected response to a join request: {other:?}"),
         }
     }
@@ -175,11 +175,11 @@ impl Transactions {
     ///
     /// # Errors
     /// Fails if the coordinator rejects the request, is unreachable, or cannot commit.
-    pub async fn join_anywhere(&self, id: &Text, join: Join) -> Joined {
+    pub async fn join_anywhere(&self, id: &Text, join: AddPartitions) -> JoinTransactionResult {
         self.join_by(id, join, true).await
     }
 
-    pub(super) async fn join_by(&self, id: &Text, join: Join, may_relay: bool) -> Joined {
+    pub(super) async fn join_by(&self, id: &Text, join: AddPartitions, may_relay: bool) -> JoinTransactionResult {
         match self.link(self.route(self.coordinator_of(id)?, may_relay)) {
             Some((link, relays)) => transaction_calls::join(&link, id, &join, relays)
                 .await
@@ -219,7 +219,7 @@ impl Transactions {
         if let Some((leader, _)) = self.node.leader(id) {
             return Some((leader, false));
         }
-        self.node.told_leader(id).filter(|_| may_relay)?;
+        self.node.leader_for_clients(id).filter(|_| may_relay)?;
         // Pick a different relay every second, because not all peers may be able to reach the leader.
         let others = self.node.alive();
         let turn = usize::try_from(self.clock.now().0 / 1000).ok()?.checked_rem(others.len())?;

@@ -5,10 +5,10 @@ use crate::machine::last_values::LastValues;
 use crate::machine::shard::{Effects, Now, Shard, Ticket};
 
 /// A closure that processes a request. The response for its ticket may be produced immediately or in a later round.
-pub type Work<S> = Box<dyn FnOnce(&mut Turn<'_, S>, Ticket) + Send>;
+pub type Work<S> = Box<dyn FnOnce(&mut CoordinatorRound<'_, S>, Ticket) + Send>;
 
 /// The context of a coordinator round, in which a set of requests is processed and then committed together.
-pub struct Turn<'a, S: Shard> {
+pub struct CoordinatorRound<'a, S: Shard> {
     /// The coordinator's in-memory state for the partition.
     pub shard: &'a mut S,
     /// The committed state, which excludes this round's changes.

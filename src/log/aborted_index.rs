@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 
 use super::codec::{Malformed, Reader, put_count};
-use super::entry::Point;
+use super::entry::SegmentPoint;
 use super::index::{put_point, read_point};
 use crate::ids::{Offset, ProducerId};
 use crate::protocol::batch::crc32c;
@@ -18,7 +18,7 @@ const MAGIC: [u8; 4] = *b"OTA1";
 
 /// An aborted transaction of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Aborted {
+pub struct AbortedTxn {
     /// The offset of the abort marker.
     pub marker: Offset,
     /// The id of the producer that ran the transaction.
@@ -27,7 +27,7 @@ pub struct Aborted {
     pub first: Offset,
 }
 
-impl Aborted {
+impl AbortedTxn {
     /// Returns whether the transaction overlaps `range`, in which case a consumer of that range needs to know about it.
     #[must_use]
     pub fn overlaps(&self, range: &Range<Offset>) -> bool {
@@ -48,9 +48,9 @@ pub(super) struct TransactionalBatch {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct AbortedIndex {
     /// The end of the indexed range. All earlier entries are committed, so a truncation never invalidates the index.
-    pub(super) end: Point,
+    pub(super) end: SegmentPoint,
     /// The aborted transactions, sorted by marker offset.
-    aborted: Vec<Aborted>,
+    aborted: Vec<AbortedTxn>,
     /// The largest offset distance between an aborted transaction's first record and its marker. Used to bound searches.
     longest: i64,
     /// The first offsets of the transactions that are open at `end`.
@@ -60,7 +60,7 @@ pub(super) struct AbortedIndex {
 }
 
 impl AbortedIndex {
-    pub(super) fn new(start: Point) -> Self {
+    pub(super) fn new(start: SegmentPoint) -> Self {
         Self { end: start, ..Self::default() }
     }
 
@@ -72,17 +72,17 @@ impl AbortedIndex {
         };
         self.first_markers.entry(producer).or_insert((offset, commits));
         if let Some(first) = self.open.remove(&producer).filter(|_| !commits) {
-            self.push(Aborted { marker: offset, producer, first });
+            self.push(AbortedTxn { marker: offset, producer, first });
         }
     }
 
-    fn push(&mut self, aborted: Aborted) {
+    fn push(&mut self, aborted: AbortedTxn) {
         self.longest = self.longest.max(aborted.marker.0.saturating_sub(aborted.first.0));
         self.aborted.push(aborted);
     }
 
     /// Returns the aborted transactions that overlap `range` and end in this segment.
-    pub(super) fn aborted_in(&self, range: &Range<Offset>) -> impl Iterator<Item = Aborted> {
+    pub(super) fn aborted_in(&self, range: &Range<Offset>) -> impl Iterator<Item = AbortedTxn> {
         let from = self.aborted.partition_point(|it| it.marker < range.start);
         let near = self.aborted[from..].iter().take_while(|it| it.marker.0 - self.longest < range.end.0);
         near.filter(|it| it.overlaps(range)).copied()
@@ -130,7 +130,7 @@ impl AbortedIndex {
         }
         let mut index = Self::new(read_point(&mut from)?);
         for _ in 0..from.count(24)? {
-            index.push(Aborted {
+            index.push(AbortedTxn {
                 marker: Offset(from.i64()?),
                 producer: ProducerId(from.i64()?),
                 first: Offset(from.i64()?),

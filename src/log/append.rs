@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::disk::{DiskFile, Space};
-use super::entry::{NewEntry, Point, StampedEntry};
+use super::entry::{NewEntry, SegmentPoint, StampedEntry};
 use super::error::LogError;
 use super::index::NO_TIMESTAMP;
 use super::name::SegmentName;
-use super::partition_log::{Appended, Log, Writer};
+use super::partition_log::{LogAppendInfo, Log, Writer};
 use super::segment::Segment;
 use crate::ids::{RaftIndex, Term, Timestamp};
 
@@ -39,7 +39,7 @@ impl Log {
     ///
     /// # Panics
     /// If `entries` is empty.
-    pub fn append(&self, entries: &[NewEntry]) -> Result<Appended, LogError> {
+    pub fn append(&self, entries: &[NewEntry]) -> Result<LogAppendInfo, LogError> {
         assert!(!entries.is_empty(), "an append has at least one entry");
         let mut writer = self.writer();
         self.check_writable(&writer)?;
@@ -51,37 +51,37 @@ impl Log {
     ///
     /// # Errors
     /// Returns the same errors as [`Log::append`].
-    pub fn try_append(&self, entries: &[NewEntry]) -> Option<Result<Appended, LogError>> {
+    pub fn try_append(&self, entries: &[NewEntry]) -> Option<Result<LogAppendInfo, LogError>> {
         let mut writer = self.writer_if_free()?;
         match self.check_writable(&writer).and_then(|()| self.stamp(entries)) {
-            Ok(stamped) if self.has_place(&writer, &stamped) => Some(self.append_stamped(&mut writer, &stamped)),
+            Ok(stamped) if self.fits_without_roll(&writer, &stamped) => Some(self.append_stamped(&mut writer, &stamped)),
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         }
     }
 
     /// Returns whether all entries fit into the active segment's preallocated space without causing a roll.
-    fn has_place(&self, writer: &Writer, entries: &[StampedEntry]) -> bool {
+    fn fits_without_roll(&self, writer: &Writer, entries: &[StampedEntry]) -> bool {
         let Some(active) = self.active() else { return false };
         let (mut since, mut left) = {
             let state = active.lock();
-            (state.since(), state.allocated.min(state.limit).saturating_sub(state.end.pos))
+            (state.first_batch_time(), state.allocated.min(state.limit).saturating_sub(state.end.pos))
         };
         let span_ms = writer.config.span_ms(self.id, active.name);
         entries.iter().all(|entry| {
-            let stays = !is_beyond(since, span_ms, entry) && entry.size() <= left;
+            let stays = !exceeds_time_span(since, span_ms, entry) && entry.size() <= left;
             (since, left) = (since.or(time_of(entry)), left.saturating_sub(entry.size()));
             stays
         })
     }
 
-    fn append_stamped(&self, writer: &mut Writer, stamped: &[StampedEntry]) -> Result<Appended, LogError> {
+    fn append_stamped(&self, writer: &mut Writer, stamped: &[StampedEntry]) -> Result<LogAppendInfo, LogError> {
         let mut rest = stamped;
         while let Some(first) = rest.first() {
             let segment = self.segment_for(writer, first)?;
             let (limit, end, mut since) = {
                 let state = segment.lock();
-                (state.limit, state.end.pos, state.since().or(time_of(first)))
+                (state.limit, state.end.pos, state.first_batch_time().or(time_of(first)))
             };
 
             let span_ms = writer.config.span_ms(self.id, segment.name);
@@ -89,7 +89,7 @@ impl Log {
             let mut count = 1;
             while let Some(next) = rest.get(count).filter(|_| count < WRITE_MAX)
                 && end + bytes + next.size() <= limit
-                && !is_beyond(since, span_ms, next)
+                && !exceeds_time_span(since, span_ms, next)
             {
                 bytes += next.size();
                 count += 1;
@@ -105,7 +105,7 @@ impl Log {
 
         let shared = self.shared();
         let last = shared.last.expect("an entry was just appended");
-        Ok(Appended { last, next_offset: shared.next_offset })
+        Ok(LogAppendInfo { last, next_offset: shared.next_offset })
     }
 
     /// Reserves disk space for `bytes` bytes of record batches, plus slack for commands and a few Raft-internal entries. The space stays available even if the disk fills up. `bytes` is counted from the end of the log, so it includes unused earlier reservations.
@@ -118,13 +118,13 @@ impl Log {
         let needed = bytes.saturating_add(SLACK_BYTES);
         let Some(first) = self.shared().next_index() else {
             // The first index is not known yet. Raft appends its first entry without a reservation, before any batch.
-            return self.check_room(needed).map(drop);
+            return self.check_space(needed).map(drop);
         };
 
         let segment = match self.active().filter(|active| fits(active, bytes)) {
             Some(segment) => segment,
             None => {
-                self.check_room(needed)?;
+                self.check_space(needed)?;
                 self.roll_to(&mut writer, first, needed)?
             }
         };
@@ -133,7 +133,7 @@ impl Log {
             let state = segment.lock();
             (state.end.pos, state.end.pos.saturating_add(needed).saturating_sub(state.allocated))
         };
-        let room = if missing == 0 { 0 } else { self.check_room(missing)? };
+        let room = if missing == 0 { 0 } else { self.check_space(missing)? };
         allocate(&segment, end.saturating_add(needed), room)?;
         raise_limit(&segment, bytes);
         Ok(())
@@ -165,7 +165,7 @@ impl Log {
             Some(active) => {
                 let end = active.lock().end.pos;
                 // Limit preallocation, or the first few logs would consume all the space kept for commands.
-                allocate(active, end.saturating_add(needed), self.disk.space().map_or(0, room_for_batches))
+                allocate(active, end.saturating_add(needed), self.disk.space().map_or(0, space_for_batches))
             }
             None => self.roll_to(&mut writer, first, needed).map(drop),
         };
@@ -183,8 +183,8 @@ impl Log {
     }
 
     /// Returns the number of bytes that may be allocated for record batches, or an error if that is less than `bytes`.
-    fn check_room(&self, bytes: u64) -> Result<u64, LogError> {
-        let room = room_for_batches(self.disk.space()?);
+    fn check_space(&self, bytes: u64) -> Result<u64, LogError> {
+        let room = space_for_batches(self.disk.space()?);
         if room < bytes { Err(LogError::Full) } else { Ok(room) }
     }
 
@@ -246,7 +246,7 @@ impl Log {
             }
 
             let one = StampedEntry::new(entry, offset).ok_or(LogError::NotABatch(entry.id))?;
-            let at = Point { pos: 0, index: expected, offset };
+            let at = SegmentPoint { pos: 0, index: expected, offset };
             offset = at.step(&one.header, u64::MAX).map_err(|_| LogError::OffsetsUsedUp)?.offset;
             (next, last_term) = (Some(expected.next()), entry.id.term);
             stamped.push(one);
@@ -260,9 +260,9 @@ impl Log {
         if let Some(active) = active.as_ref().filter(|active| fits(active, entry.size())) {
             let (since, reserved) = {
                 let state = active.lock();
-                (state.since(), state.allocated.saturating_sub(state.end.pos))
+                (state.first_batch_time(), state.allocated.saturating_sub(state.end.pos))
             };
-            if !is_beyond(since, writer.config.span_ms(self.id, active.name), entry) {
+            if !exceeds_time_span(since, writer.config.span_ms(self.id, active.name), entry) {
                 return Ok(Arc::clone(active));
             }
             // Carry the space reserved in the old segment over to the new one.
@@ -311,7 +311,7 @@ impl Log {
     /// Creates a segment file and preallocates at least `bytes` bytes, or more if the disk has space.
     pub(super) fn create(&self, writer: &mut Writer, name: SegmentName, bytes: u64) -> Result<Arc<Segment>, LogError> {
         let limit = writer.config.segment_bytes;
-        let ahead = bytes.max(step(0).min(limit));
+        let ahead = bytes.max(allocation_step(0).min(limit));
         let create = |space| {
             let created = Segment::create(self.disk.as_ref(), &self.dir, name, space, limit);
             created.map_err(|error| self.stop_unless_full(error.into()))
@@ -365,13 +365,13 @@ impl Log {
 }
 
 /// Returns how much of a disk's free space record batches may use.
-pub(crate) fn room_for_batches(space: Space) -> u64 {
+pub(crate) fn space_for_batches(space: Space) -> u64 {
     space.free_bytes.saturating_sub(kept_free(space))
 }
 
 /// Returns whether a disk counts as full: so little space is left for record batches that large ones are rejected and the others soon will be. `margin` multiplies the default threshold.
 pub(crate) fn is_disk_full(space: Space, margin: u64) -> bool {
-    room_for_batches(space) <= margin * kept_free(space) / 4
+    space_for_batches(space) <= margin * kept_free(space) / 4
 }
 
 /// Returns whether a follower may write `bytes` bytes of coordinator records into the reserved free space. Such records may end transactions, but only the leader knows whether they do, so they must leave part of the reserve for commands.
@@ -389,7 +389,7 @@ fn time_of(entry: &StampedEntry) -> Option<Timestamp> {
 }
 
 /// Returns whether the batch's timestamp is more than `span_ms` after the segment's first timestamp (`since`), so that the batch starts a new segment.
-fn is_beyond(since: Option<Timestamp>, span_ms: i64, entry: &StampedEntry) -> bool {
+fn exceeds_time_span(since: Option<Timestamp>, span_ms: i64, entry: &StampedEntry) -> bool {
     let (Some(since), Some(time)) = (since, time_of(entry)) else { return false };
     time.0.saturating_sub(since.0) > span_ms
 }
@@ -416,7 +416,7 @@ fn allocate(segment: &Segment, needed: u64, room: u64) -> Result<(), LogError> {
         return Ok(());
     }
 
-    let ahead = needed.max((end + step(end)).min(limit).min(allocated.saturating_add(room)));
+    let ahead = needed.max((end + allocation_step(end)).min(limit).min(allocated.saturating_add(room)));
     let to = match segment.file.allocate(allocated, ahead - allocated) {
         Ok(()) => ahead,
         Err(_) if ahead > needed => {
@@ -442,7 +442,7 @@ pub(super) fn allocate_slack(file: &dyn DiskFile, end: u64) -> io::Result<u64> {
 }
 
 /// Returns the preallocation step for a segment that is `end` bytes long.
-fn step(end: u64) -> u64 {
+fn allocation_step(end: u64) -> u64 {
     const KIB: u64 = 1 << 10;
     const MIB: u64 = 1 << 20;
     match end {
@@ -460,12 +460,12 @@ mod tests {
 
     use super::super::test_kit::{Kit, batch, entry, timed_batch};
     use super::super::{LogConfig, LogError};
-    use crate::log::entry::Body;
+    use crate::log::entry::EntryBody;
 
     const SEGMENT_BYTES: u64 = 1 << 20;
 
     fn at_once(kit: &Kit, index: u64, batch: bytes::Bytes) -> bool {
-        let appended = kit.log.try_append(&[entry(1, index, Body::Records(batch))]);
+        let appended = kit.log.try_append(&[entry(1, index, EntryBody::Records(batch))]);
         appended.is_some_and(|appended| appended.expect("the disk works").last.index.0 == index)
     }
 

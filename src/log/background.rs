@@ -14,14 +14,14 @@ pub(super) struct BackgroundJobs {
 
 impl BackgroundJobs {
     /// Schedules a job. The job is skipped if the log is closed first, because files with the same names may then belong to another replica.
-    pub(super) fn later(self: &Arc<Self>, disk: &Arc<dyn Disk>, chore: impl FnOnce() + Send + 'static) {
+    pub(super) fn schedule(self: &Arc<Self>, disk: &Arc<dyn Disk>, chore: impl FnOnce() + Send + 'static) {
         let background = Arc::clone(self);
-        let job = move || background.now(chore).unwrap_or_default();
+        let job = move || background.run_now(chore).unwrap_or_default();
         disk.offload(Lane::Background, Box::new(job));
     }
 
     /// Runs a job on the current thread, unless the log is closed.
-    pub(super) fn now<T>(&self, job: impl FnOnce() -> T) -> Option<T> {
+    pub(super) fn run_now<T>(&self, job: impl FnOnce() -> T) -> Option<T> {
         let has_ended = self.has_ended.lock();
         (!*has_ended).then(job)
     }
@@ -32,7 +32,7 @@ impl BackgroundJobs {
     }
 
     /// Like [`BackgroundJobs::end`], but returns `false` instead of blocking if a job is running.
-    pub(super) fn end_at_once(&self) -> bool {
+    pub(super) fn try_end(&self) -> bool {
         self.has_ended.try_lock().map(|mut has_ended| *has_ended = true).is_some()
     }
 }
@@ -46,7 +46,7 @@ mod tests {
     use crate::log::disk::mem_disk::MemDisk;
     use crate::log::journal::Journal;
     use crate::log::test_kit::{Kit, PARTITION, batch};
-    use crate::log::{Log, LogConfig, OpenAfter, directory};
+    use crate::log::{Log, LogConfig, PreviousShutdown, directory};
 
     #[test]
     fn a_log_that_has_ended_removes_no_file_of_the_one_that_comes_after_it() {
@@ -69,7 +69,7 @@ mod tests {
         }
         old.disk.remove_dir_all(&directory(PARTITION)).expect("it is there");
         let (on, journal) = (Arc::new(old.disk.clone()), Arc::clone(&old.journal));
-        let opened = Log::open(on, journal, PARTITION, LogConfig::default(), OpenAfter { clean: false });
+        let opened = Log::open(on, journal, PARTITION, LogConfig::default(), PreviousShutdown { clean: false });
         let (log, recovered) = opened.expect("the disk works");
         let new = Kit { disk: old.disk.clone(), journal: Arc::clone(&old.journal), log, recovered };
         new.append(1, batch(0, 1, 3000));

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::cleaned::set::CleanedState;
-use super::error::{Damage, LogError};
+use super::error::{CorruptRange, LogError};
 use super::index::NO_TIMESTAMP;
 use super::partition_log::{Log, SegmentInfo};
 use super::segment::Segment;
@@ -86,14 +86,14 @@ impl Log {
 
     /// Returns all known corrupt ranges in the segments of the Raft log.
     #[must_use]
-    pub fn damage(&self) -> Vec<Damage> {
-        damage_of(&self.shared().segments)
+    pub fn damage(&self) -> Vec<CorruptRange> {
+        corrupt_ranges_of(&self.shared().segments)
     }
 
     /// Returns all known corrupt ranges in the cleaned segments.
     #[must_use]
-    pub fn cleaned_damage(&self) -> Vec<Damage> {
-        damage_of(&self.shared().cleaned.segments)
+    pub fn cleaned_damage(&self) -> Vec<CorruptRange> {
+        corrupt_ranges_of(&self.shared().cleaned.segments)
     }
 
     /// Returns the log's compaction progress.
@@ -120,7 +120,7 @@ impl Log {
     }
 
     /// Runs `read`, and retries if it fails while cleaned segments are being swapped, because the swap may have removed a file.
-    pub(super) fn despite_swaps<T, E>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
+    pub(super) fn retry_on_swap<T, E>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
         loop {
             let swaps = self.cleaned().swaps;
             match read() {
@@ -147,10 +147,10 @@ fn bytes_of(segments: &[Arc<Segment>]) -> u64 {
     segments.iter().map(|segment| segment.lock().end.pos).sum()
 }
 
-pub(super) fn damage_of(segments: &[Arc<Segment>]) -> Vec<Damage> {
+pub(super) fn corrupt_ranges_of(segments: &[Arc<Segment>]) -> Vec<CorruptRange> {
     let of = |segment: &Arc<Segment>| {
-        let bad = segment.lock().all_bad().to_vec();
-        bad.into_iter().map(|bad| segment.damage(bad)).collect::<Vec<_>>()
+        let bad = segment.lock().corrupt_spans().to_vec();
+        bad.into_iter().map(|bad| segment.corrupt_range(bad)).collect::<Vec<_>>()
     };
     segments.iter().flat_map(of).collect()
 }

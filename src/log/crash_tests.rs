@@ -15,12 +15,12 @@ use super::disk::mem_disk::MemDisk;
 use super::journal::Journal;
 use super::name::LOG;
 use super::test_kit::PARTITION;
-use super::{Log, LogConfig, OpenAfter, directory};
+use super::{Log, LogConfig, PreviousShutdown, directory};
 use model::Model;
-use work::Life;
+use work::ProcessRun;
 
 const SEEDS: u64 = 500;
-const LIVES: u64 = 5;
+const RUNS: u64 = 5;
 
 /// A planted bug, which the test must catch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,18 +104,18 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     let trace = std::env::var_os("OTTLA_CRASH_SEED").is_some();
     let config = LogConfig { segment_bytes, ..LogConfig::default() };
     let mut run = Run { rng, model: Model::default(), config, clean: false, recovering, trace };
-    run.lives(disk)
+    run.run_processes(disk)
 }
 
 impl Run {
-    fn lives(&mut self, mut disk: MemDisk) -> Result<(), String> {
-        for life in 0..LIVES {
+    fn run_processes(&mut self, mut disk: MemDisk) -> Result<(), String> {
+        for life in 0..RUNS {
             let Some((journal, log)) = self.open(&mut disk)? else { continue };
             let end = End::draw(&mut self.rng);
             self.say(|| format!("run {life} at {:?} ends with {end:?}", log.state()));
             end.arm(&disk);
             let mut life =
-                Life { disk: &disk, journal, log, model: &mut self.model, rng: &mut self.rng, trace: self.trace };
+                ProcessRun { disk: &disk, journal, log, model: &mut self.model, rng: &mut self.rng, trace: self.trace };
             self.clean = life.work(end == End::Stop)?;
             drop(life);
             disk = end.restart(&disk);
@@ -155,7 +155,7 @@ impl Run {
         self.recovering.store(true, Ordering::Relaxed);
         let journal = Journal::open(Arc::clone(&shared)).map_err(|error| error.to_string())?;
         journal.compact_above(4096);
-        let how = OpenAfter { clean: self.clean };
+        let how = PreviousShutdown { clean: self.clean };
         self.say(|| format!("the journal has {:?}", journal.group(PARTITION)));
         let opened = Log::open(shared, Arc::clone(&journal), PARTITION, self.config, how);
         self.recovering.store(false, Ordering::Relaxed);

@@ -51,7 +51,7 @@ impl RaftEntryKind {
 
 /// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Body {
+pub enum EntryBody {
     /// One complete v2 record batch. The log overwrites its base offset and leader epoch when storing it.
     Records(Bytes),
     /// A Raft-internal entry.
@@ -63,7 +63,7 @@ pub enum Body {
     },
 }
 
-impl Body {
+impl EntryBody {
     /// Returns a mutable reference to the record batch, or to the payload of a Raft-internal entry.
     pub fn bytes_mut(&mut self) -> &mut Bytes {
         match self {
@@ -78,7 +78,7 @@ pub struct NewEntry {
     /// The term and index of the entry.
     pub id: LogId,
     /// The payload of the entry.
-    pub body: Body,
+    pub body: EntryBody,
 }
 
 /// A complete entry as stored in the log, read for replication.
@@ -89,7 +89,7 @@ pub struct StoredEntry {
     /// The base offset of the entry.
     pub base_offset: Offset,
     /// The payload, including the base offset and leader epoch that the log assigned.
-    pub body: Body,
+    pub body: EntryBody,
 }
 
 /// An entry without its records. This is all that the state machine needs to apply the entry.
@@ -109,7 +109,7 @@ pub struct EntrySummary {
 
 /// The reason why a stored entry failed validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum EntryFault {
     /// There is no valid header: the data ends here or is not an entry.
     #[error("no entry header")]
     Header,
@@ -140,19 +140,19 @@ pub enum Fault {
 
 /// A boundary between two entries of a segment: the file position, Raft index and offset at which the next entry starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Point {
+pub(super) struct SegmentPoint {
     pub(super) pos: u64,
     pub(super) index: RaftIndex,
     pub(super) offset: Offset,
 }
 
-impl Point {
+impl SegmentPoint {
     pub(super) fn start_of(name: SegmentName) -> Self {
         Self { pos: 0, index: name.first_index, offset: name.first_offset }
     }
 
     /// Returns the boundary after the entry with this header. Fails if the header is not valid at this boundary, or if the entry ends past `limit`.
-    pub(super) fn step(&self, header: &BatchHeader, limit: u64) -> Result<Self, Fault> {
+    pub(super) fn step(&self, header: &BatchHeader, limit: u64) -> Result<Self, EntryFault> {
         let well_formed = match header.magic {
             MAGIC => header.last_offset_delta >= 0,
             RAFT_MAGIC => match RaftEntryKind::from_attributes(header.attributes) {
@@ -163,21 +163,21 @@ impl Point {
             _ => false,
         };
         if !well_formed {
-            return Err(Fault::Header);
+            return Err(EntryFault::Header);
         }
 
         if header.base_offset != self.offset.0 {
-            return Err(Fault::BaseOffset { expected: self.offset, found: Offset(header.base_offset) });
+            return Err(EntryFault::BaseOffset { expected: self.offset, found: Offset(header.base_offset) });
         }
         if header.leader_epoch < 0 {
-            return Err(Fault::Epoch(header.leader_epoch));
+            return Err(EntryFault::Epoch(header.leader_epoch));
         }
 
         let pos = self.pos + size_of(header);
         if pos > limit {
-            return Err(Fault::Length);
+            return Err(EntryFault::Length);
         }
-        let offset = header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1).ok_or(Fault::Header)?;
+        let offset = header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1).ok_or(EntryFault::Header)?;
         Ok(Self { pos, index: self.index.next(), offset: Offset(offset) })
     }
 }
@@ -201,7 +201,7 @@ impl StampedEntry {
     /// Assigns the base offset and leader epoch to an entry. Returns `None` if the entry is not exactly one complete v2 batch, or is too large.
     pub(super) fn new(entry: &NewEntry, base_offset: Offset) -> Option<Self> {
         match &entry.body {
-            Body::Records(batch) => {
+            EntryBody::Records(batch) => {
                 let mut header = BatchHeader::parse(batch).ok()?;
                 if header.magic != MAGIC || header.last_offset_delta < 0 || header.size_bytes() != batch.len() {
                     return None;
@@ -218,7 +218,7 @@ impl StampedEntry {
                     raft_body: None,
                 })
             }
-            Body::Raft { kind, body } => {
+            EntryBody::Raft { kind, body } => {
                 let header = raft_header(entry.id, base_offset, *kind, body)?;
                 Some(Self {
                     id: entry.id,
@@ -264,7 +264,7 @@ impl LostEntry {
         static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
         let body = usize::try_from(body_bytes).expect("the caller splits oversized bodies");
         let mut header =
-            own_header(id, base_offset, RaftEntryKind::Lost, body).expect("the caller splits oversized bodies");
+            internal_header(id, base_offset, RaftEntryKind::Lost, body).expect("the caller splits oversized bodies");
         header.last_offset_delta = i32::try_from(offsets - 1).expect("the caller splits oversized offset ranges");
 
         let encoded = header.encode();
@@ -277,13 +277,13 @@ impl LostEntry {
 }
 
 fn raft_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body: &[u8]) -> Option<BatchHeader> {
-    let mut header = own_header(id, base_offset, kind, body.len())?;
+    let mut header = internal_header(id, base_offset, kind, body.len())?;
     header.crc = crc32c(&[&header.encode()[CRC_FROM..], body]);
     Some(header)
 }
 
 /// Builds the header of a Raft-internal entry, leaving the CRC unset.
-fn own_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body_bytes: usize) -> Option<BatchHeader> {
+fn internal_header(id: LogId, base_offset: Offset, kind: RaftEntryKind, body_bytes: usize) -> Option<BatchHeader> {
     Some(BatchHeader {
         base_offset: base_offset.0,
         batch_length: i32::try_from(HEADER_BYTES - 12 + body_bytes).ok()?,
@@ -322,9 +322,9 @@ pub(super) fn is_intact(entry: &[u8]) -> bool {
 }
 
 /// Extracts the payload from the bytes of an entry.
-pub(super) fn body_of(header: &BatchHeader, entry: Bytes) -> Body {
+pub(super) fn body_of(header: &BatchHeader, entry: Bytes) -> EntryBody {
     match kind_of(header) {
-        Some(kind) => Body::Raft { kind, body: entry.slice(HEADER_BYTES..) },
-        None => Body::Records(entry),
+        Some(kind) => EntryBody::Raft { kind, body: entry.slice(HEADER_BYTES..) },
+        None => EntryBody::Records(entry),
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::{LogId, Offset, RaftIndex};
-use crate::log::entry::{Body, EntrySummary, Point, RaftEntryKind, STAMP_BYTES, StampedEntry, StoredEntry, size_of};
+use crate::log::entry::{EntryBody, EntrySummary, SegmentPoint, RaftEntryKind, STAMP_BYTES, StampedEntry, StoredEntry, size_of};
 use crate::log::segment::Segment;
 use crate::protocol::batch::BatchHeader;
 
@@ -29,8 +29,8 @@ pub(super) struct RecentEntry {
     batch: Option<Bytes>,
     /// The complete batch, assembled on first read so that all followers share one copy.
     stamped: Option<Bytes>,
-    at: Point,
-    next: Point,
+    at: SegmentPoint,
+    next: SegmentPoint,
 }
 
 #[derive(Debug, Default)]
@@ -42,9 +42,9 @@ pub(in crate::log) struct EntryCache {
 }
 
 impl EntryCache {
-    pub(in crate::log) fn push(&mut self, segment: &Arc<Segment>, entry: &StampedEntry, at: Point, next: Point) {
+    pub(in crate::log) fn push(&mut self, segment: &Arc<Segment>, entry: &StampedEntry, at: SegmentPoint, next: SegmentPoint) {
         if self.entries.len() == KEEP_MAX {
-            self.let_batch_go(0);
+            self.evict_batch(0);
             self.entries.pop_front();
         }
         let raft_body = entry.raft_body.clone();
@@ -55,7 +55,7 @@ impl EntryCache {
         self.entries.push_back((Arc::clone(segment), recent));
     }
 
-    fn let_batch_go(&mut self, at: usize) {
+    fn evict_batch(&mut self, at: usize) {
         let batch = self.entries.get_mut(at).and_then(|(_, entry)| {
             entry.stamped = None;
             entry.batch.take()
@@ -64,11 +64,11 @@ impl EntryCache {
     }
 
     /// Evicts the entries at and after `index`.
-    pub(in crate::log) fn cut(&mut self, index: RaftIndex) {
+    pub(in crate::log) fn truncate_from(&mut self, index: RaftIndex) {
         // Only followers truncate their logs, and a follower does not need batches for replication.
         self.keeps_batches = false;
         while self.entries.back().is_some_and(|(_, entry)| entry.id.index >= index) {
-            self.let_batch_go(self.entries.len() - 1);
+            self.evict_batch(self.entries.len() - 1);
             self.entries.pop_back();
         }
     }
@@ -76,7 +76,7 @@ impl EntryCache {
     /// Evicts the entries before `index`, whose segments were deleted. Otherwise the cache would keep those files mapped and their disk space in use.
     pub(super) fn forget_before(&mut self, index: RaftIndex) {
         while self.entries.front().is_some_and(|(_, entry)| entry.id.index < index) {
-            self.let_batch_go(0);
+            self.evict_batch(0);
             self.entries.pop_front();
         }
     }
@@ -88,7 +88,7 @@ impl EntryCache {
 
     /// Evicts all batch contents, and all entries except the last, which a checkpoint may still need.
     pub(super) fn shrink(&mut self) {
-        (0..self.entries.len()).for_each(|at| self.let_batch_go(at));
+        (0..self.entries.len()).for_each(|at| self.evict_batch(at));
         self.entries.drain(..self.entries.len().saturating_sub(1));
         self.entries.shrink_to_fit();
     }
@@ -97,7 +97,7 @@ impl EntryCache {
     pub(super) fn applied(&mut self, applied: RaftIndex) {
         if self.batch_bytes > 0 {
             let below = self.entries.partition_point(|(_, entry)| entry.id.index < applied);
-            (0..below).for_each(|at| self.let_batch_go(at));
+            (0..below).for_each(|at| self.evict_batch(at));
         }
         while self.entries.len() > KEEP && self.entries.front().is_some_and(|(_, entry)| entry.id.index < applied) {
             self.entries.pop_front();
@@ -132,7 +132,7 @@ impl EntryCache {
     }
 
     /// Returns the segment, start and end of the cached entry that contains `offset`.
-    pub(super) fn find_offset(&self, offset: Offset) -> Option<(&Arc<Segment>, Point, Point)> {
+    pub(super) fn find_offset(&self, offset: Offset) -> Option<(&Arc<Segment>, SegmentPoint, SegmentPoint)> {
         // Find the first entry that ends after the offset. This skips Raft-internal entries, which consume no offsets.
         let at = self.entries.partition_point(|(_, entry)| entry.next.offset <= offset);
         let (segment, entry) = self.entries.get(at)?;
@@ -140,22 +140,22 @@ impl EntryCache {
     }
 
     /// Returns the id, segment and end position of the cached entry at `index`.
-    pub(super) fn behind(&self, index: RaftIndex) -> Option<(LogId, &Arc<Segment>, Point)> {
+    pub(super) fn end_of_entry(&self, index: RaftIndex) -> Option<(LogId, &Arc<Segment>, SegmentPoint)> {
         let at = usize::try_from(index.0.checked_sub(self.entries.front()?.1.id.index.0)?).ok()?;
         self.entries.get(at).map(|(segment, entry)| (entry.id, segment, entry.next))
     }
 }
 
 impl RecentEntry {
-    fn body(&mut self) -> Option<Body> {
+    fn body(&mut self) -> Option<EntryBody> {
         if let Some((kind, body)) = &self.raft_body {
-            return Some(Body::Raft { kind: *kind, body: body.clone() });
+            return Some(EntryBody::Raft { kind: *kind, body: body.clone() });
         }
         if self.stamped.is_none() {
             let stamped = Bytes::from([&self.header.encode()[..STAMP_BYTES], self.batch.as_ref()?].concat());
             (self.batch, self.stamped) = (Some(stamped.slice(STAMP_BYTES..)), Some(stamped));
         }
-        self.stamped.clone().map(Body::Records)
+        self.stamped.clone().map(EntryBody::Records)
     }
 
     fn summary(&self) -> EntrySummary {

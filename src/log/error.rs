@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 
-use super::entry::Fault;
+use super::entry::EntryFault;
 use super::name::SegmentName;
 use crate::ids::{LogId, Offset, RaftIndex, Term};
 
@@ -13,7 +13,7 @@ use crate::ids::{LogId, Offset, RaftIndex, Term};
     "{path}: {fault} at byte {}; bytes {}..{}, raft indexes {}..{}, offsets {}..{} cannot be read",
     position.start, position.start, position.end, indexes.start, indexes.end, offsets.start, offsets.end
 )]
-pub struct Damage {
+pub struct CorruptRange {
     /// The segment that contains the corrupt range.
     pub segment: SegmentName,
     /// The path of the segment file, relative to the data directory.
@@ -25,7 +25,7 @@ pub struct Damage {
     /// The offsets of the affected records.
     pub offsets: Range<Offset>,
     /// The validation failure at the start of the range.
-    pub fault: Fault,
+    pub fault: EntryFault,
 }
 
 /// An error from a log operation.
@@ -78,7 +78,7 @@ pub enum LogError {
     },
     /// The requested entries are corrupt.
     #[error(transparent)]
-    Damaged(Box<Damage>),
+    Damaged(Box<CorruptRange>),
     /// A purge went past the end of the log, and there is no durable checkpoint at the purge point from which the log could continue.
     #[error("cannot purge to {upto}: the log ends at {last:?} and there is no checkpoint to continue from")]
     PurgeWithoutCheckpoint {
@@ -129,7 +129,7 @@ pub enum ReadError {
     },
     /// The offset is in a corrupt range. The rest of the log is readable.
     #[error(transparent)]
-    Corrupt(Box<Damage>),
+    Corrupt(Box<CorruptRange>),
     /// A disk operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),

@@ -12,7 +12,7 @@ use super::append::allocate_slack;
 use super::checkpoint::{FilePosition, FlushedPoint};
 use super::disk::Disk;
 use super::error::LogError;
-use super::partition_log::{Log, Shared};
+use super::partition_log::{Log, SharedLogState};
 use super::segment::Segment;
 use crate::flaws::Flaws;
 use crate::ids::{LogId, PartitionId};
@@ -170,7 +170,7 @@ impl Log {
         self.put_mark(&mut shared);
     }
 
-    fn put_mark(&self, shared: &mut Shared) {
+    fn put_mark(&self, shared: &mut SharedLogState) {
         if let Some(durable) = shared.durable
             && shared.marked != Some(durable)
             && !self.is_closed()
@@ -220,7 +220,7 @@ impl Log {
     }
 }
 
-impl Shared {
+impl SharedLogState {
     fn mark_is_due(&self) -> bool {
         match (self.durable, self.marked) {
             (Some(durable), Some(marked)) => {

@@ -1,7 +1,7 @@
 //! Tests of which log operations are rejected on a full disk and which still succeed.
 
 use super::disk::mem_disk::MemDisk;
-use super::entry::{Body, RaftEntryKind};
+use super::entry::{EntryBody, RaftEntryKind};
 use super::test_kit::{Kit, PARTITION, batch, entry};
 use super::*;
 use crate::ids::{LogId, Offset, RaftIndex, Term};
@@ -33,7 +33,7 @@ fn a_full_disk_refuses_an_append_and_the_log_goes_on() {
     let kit = Kit::new(1 << 20);
     kit.append_raft(1, RaftEntryKind::Blank, b"");
     kit.disk.set_capacity(Some(0));
-    let large = entry(1, 1, Body::Records(batch(1, 1, 3 << 20)));
+    let large = entry(1, 1, EntryBody::Records(batch(1, 1, 3 << 20)));
     assert!(matches!(kit.log.append(std::slice::from_ref(&large)), Err(LogError::Full)));
     kit.disk.set_capacity(None);
     kit.log.append(&[large]).expect("there is space again");

@@ -5,7 +5,7 @@
 use bytes::{BufMut, Bytes};
 
 use super::codec::{Malformed, Reader, put_count};
-use super::entry::{Point, RAFT_MAGIC};
+use super::entry::{SegmentPoint, RAFT_MAGIC};
 use super::journal::frame::FORMAT_VERSION;
 use super::name::SegmentName;
 use crate::ids::{Offset, RaftIndex, Timestamp};
@@ -18,15 +18,15 @@ const MAGIC: [u8; 4] = *b"OTIX";
 pub(super) const NO_TIMESTAMP: Timestamp = Timestamp(-1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Entry {
-    at: Point,
+struct IndexEntry {
+    at: SegmentPoint,
     /// The max timestamp of all batches before this position.
     max_before: Timestamp,
 }
 
 /// A byte range in a segment file. The index stores one for each run of adjacent Raft-internal entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Gap {
+pub(super) struct ByteRange {
     pub(in crate::log) from: u64,
     pub(super) to: u64,
 }
@@ -35,20 +35,20 @@ pub(super) struct Gap {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Index {
     /// The start of the indexed range. This is later than the start of the segment until the earlier part is needed.
-    from: Point,
-    entries: Vec<Entry>,
-    gaps: Vec<Gap>,
+    from: SegmentPoint,
+    entries: Vec<IndexEntry>,
+    gaps: Vec<ByteRange>,
     first_timestamp: Timestamp,
     max_timestamp: Timestamp,
 }
 
 impl Index {
-    pub(super) fn new(from: Point) -> Self {
+    pub(super) fn new(from: SegmentPoint) -> Self {
         let (first_timestamp, max_timestamp) = (NO_TIMESTAMP, NO_TIMESTAMP);
         Self { from, entries: Vec::new(), gaps: Vec::new(), first_timestamp, max_timestamp }
     }
 
-    pub(in crate::log) fn from(&self) -> Point {
+    pub(in crate::log) fn from(&self) -> SegmentPoint {
         self.from
     }
 
@@ -62,14 +62,14 @@ impl Index {
     }
 
     /// Updates the index with the next log entry.
-    pub(super) fn add(&mut self, at: Point, header: &BatchHeader, next: Point) {
+    pub(super) fn add(&mut self, at: SegmentPoint, header: &BatchHeader, next: SegmentPoint) {
         if self.entries.last().is_none_or(|last| at.pos - last.at.pos >= SPACING) {
-            self.entries.push(Entry { at, max_before: self.max_timestamp });
+            self.entries.push(IndexEntry { at, max_before: self.max_timestamp });
         }
         if header.magic == RAFT_MAGIC {
             match self.gaps.last_mut() {
                 Some(last) if last.to == at.pos => last.to = next.pos,
-                _ => self.gaps.push(Gap { from: at.pos, to: next.pos }),
+                _ => self.gaps.push(ByteRange { from: at.pos, to: next.pos }),
             }
         } else {
             let timestamp = Timestamp(header.max_timestamp);
@@ -81,12 +81,12 @@ impl Index {
     }
 
     /// Adds an index entry at the end of an unreadable range.
-    pub(super) fn skip(&mut self, to: Point) {
-        self.entries.push(Entry { at: to, max_before: self.max_timestamp });
+    pub(super) fn skip(&mut self, to: SegmentPoint) {
+        self.entries.push(IndexEntry { at: to, max_before: self.max_timestamp });
     }
 
     /// Appends this index to `before`, the index of the preceding part of the segment, and returns the result.
-    pub(super) fn behind(self, mut before: Self) -> Self {
+    pub(super) fn append_to(self, mut before: Self) -> Self {
         before.entries.extend(self.entries.into_iter().map(|mut entry| {
             entry.max_before = entry.max_before.max(before.max_timestamp);
             entry
@@ -100,38 +100,38 @@ impl Index {
     }
 
     /// Returns the last indexed position at or before the entry at `index`, or `None` if the indexed range starts later.
-    pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<Point> {
+    pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<SegmentPoint> {
         self.seek(index >= self.from.index, |entry| entry.at.index <= index)
     }
 
     /// Returns the last indexed position at or before the batch that contains `offset`.
-    pub(super) fn seek_offset(&self, offset: Offset) -> Option<Point> {
+    pub(super) fn seek_offset(&self, offset: Offset) -> Option<SegmentPoint> {
         self.seek(self.from.pos == 0 || offset >= self.from.offset, |entry| entry.at.offset <= offset)
     }
 
     /// Returns the last indexed position at or before `pos`.
-    pub(super) fn seek_pos(&self, pos: u64) -> Option<Point> {
+    pub(super) fn seek_pos(&self, pos: u64) -> Option<SegmentPoint> {
         self.seek(pos >= self.from.pos, |entry| entry.at.pos <= pos)
     }
 
     /// Returns the last indexed position before the first batch whose timestamp is at least `timestamp`.
-    pub(super) fn seek_time(&self, timestamp: Timestamp) -> Option<Point> {
+    pub(super) fn seek_time(&self, timestamp: Timestamp) -> Option<SegmentPoint> {
         self.seek(self.from.pos == 0, |entry| entry.max_before < timestamp)
     }
 
     /// Returns the first indexed position after `pos`.
-    pub(super) fn after(&self, pos: u64) -> Option<Point> {
+    pub(super) fn after(&self, pos: u64) -> Option<SegmentPoint> {
         let at = self.entries.partition_point(|entry| entry.at.pos <= pos);
         self.entries.get(at).map(|entry| entry.at)
     }
 
     /// Returns the byte ranges of Raft-internal entries that overlap `from..to`.
-    pub(super) fn gaps(&self, from: u64, to: u64) -> Vec<Gap> {
+    pub(super) fn gaps(&self, from: u64, to: u64) -> Vec<ByteRange> {
         let first = self.gaps.partition_point(|gap| gap.to <= from);
         self.gaps[first..].iter().copied().take_while(|gap| gap.from < to).collect()
     }
 
-    fn seek(&self, covered: bool, before: impl FnMut(&Entry) -> bool) -> Option<Point> {
+    fn seek(&self, covered: bool, before: impl FnMut(&IndexEntry) -> bool) -> Option<SegmentPoint> {
         if !covered {
             return None;
         }
@@ -140,12 +140,12 @@ impl Index {
     }
 
     /// Encodes the index file for a segment whose data ends at `end`.
-    pub(super) fn encode(&self, name: SegmentName, end: Point) -> Vec<u8> {
+    pub(super) fn encode(&self, name: SegmentName, end: SegmentPoint) -> Vec<u8> {
         assert_eq!(self.from.pos, 0, "only a complete index can be written");
 
         let mut body = Vec::with_capacity(64 + self.entries.len() * 32 + self.gaps.len() * 16);
         body.put_u32(FORMAT_VERSION);
-        put_point(&mut body, Point::start_of(name));
+        put_point(&mut body, SegmentPoint::start_of(name));
         body.put_u32(name.generation);
         put_point(&mut body, end);
         body.put_i64(self.first_timestamp.0);
@@ -169,14 +169,14 @@ impl Index {
     }
 
     /// Decodes an index file. Returns the index and the end of the data that it covers. On error, the index must be rebuilt.
-    pub(super) fn decode(name: SegmentName, bytes: Bytes) -> Result<(Self, Point), Malformed> {
+    pub(super) fn decode(name: SegmentName, bytes: Bytes) -> Result<(Self, SegmentPoint), Malformed> {
         let mut from = Reader::new(bytes.clone());
         let (magic, crc) = (from.array::<4>()?, from.u32()?);
         if magic != MAGIC || crc32c(&[&bytes[8..]]) != crc || from.u32()? != FORMAT_VERSION {
             return Err(Malformed);
         }
         let start = read_point(&mut from)?;
-        if start != Point::start_of(name) || from.u32()? != name.generation {
+        if start != SegmentPoint::start_of(name) || from.u32()? != name.generation {
             return Err(Malformed);
         }
 
@@ -185,22 +185,22 @@ impl Index {
         index.first_timestamp = Timestamp(from.i64()?);
         index.max_timestamp = Timestamp(from.i64()?);
         for _ in 0..from.count(32)? {
-            index.entries.push(Entry { at: read_point(&mut from)?, max_before: Timestamp(from.i64()?) });
+            index.entries.push(IndexEntry { at: read_point(&mut from)?, max_before: Timestamp(from.i64()?) });
         }
         for _ in 0..from.count(16)? {
-            index.gaps.push(Gap { from: from.u64()?, to: from.u64()? });
+            index.gaps.push(ByteRange { from: from.u64()?, to: from.u64()? });
         }
         from.end()?;
         Ok((index, end))
     }
 }
 
-pub(super) fn put_point(out: &mut Vec<u8>, point: Point) {
+pub(super) fn put_point(out: &mut Vec<u8>, point: SegmentPoint) {
     out.put_u64(point.pos);
     out.put_u64(point.index.0);
     out.put_i64(point.offset.0);
 }
 
-pub(super) fn read_point(from: &mut Reader) -> Result<Point, Malformed> {
-    Ok(Point { pos: from.u64()?, index: RaftIndex(from.u64()?), offset: Offset(from.i64()?) })
+pub(super) fn read_point(from: &mut Reader) -> Result<SegmentPoint, Malformed> {
+    Ok(SegmentPoint { pos: from.u64()?, index: RaftIndex(from.u64()?), offset: Offset(from.i64()?) })
 }

@@ -27,8 +27,8 @@ use super::cleaned::manifest::Manifest;
 use super::disk::{Disk, Lane};
 use super::journal::file::{JournalFile, failed_before};
 use super::journal::frame::{Change, Record};
-use super::journal::priority::{Priority, Removed};
-use super::journal::state::{Deferred, Groups};
+use super::journal::priority::{Priority, RemovedGroups};
+use super::journal::state::{DeferredUpdates, Groups};
 use super::synced_dirs::SyncedDirs;
 use crate::ids::{LogId, Offset, PartitionId, RaftIndex};
 use crate::sync::{Mutex, MutexGuard, order};
@@ -38,7 +38,7 @@ pub use super::journal::frame::FORMAT_VERSION;
 pub use super::journal::state::GroupState;
 
 /// A completion callback, called once after the value is synced or with the error that prevented it. `ErrorKind::StorageFull` means that the value was not written but the journal is still usable. Any other error is fatal.
-pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type JournalCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Durable storage for the votes, checkpoints and log positions of all Raft groups in a data directory.
 #[derive(Debug)]
@@ -66,15 +66,15 @@ enum Request {
 #[derive(Default)]
 pub(super) struct Queue {
     groups: Groups,
-    waiting: Vec<(Request, Done)>,
-    lazy: Deferred,
-    removed: Removed,
+    waiting: Vec<(Request, JournalCallback)>,
+    lazy: DeferredUpdates,
+    removed: RemovedGroups,
     /// The cumulative log size at the end of each segment, for each log with a pending roll checkpoint.
     sizes: BTreeMap<PartitionId, Vec<(RaftIndex, u64)>>,
     committing: bool,
     /// Whether a compaction is running. Callbacks that must wait for it are kept in `after_compaction` with their results.
     compacting: bool,
-    after_compaction: Vec<(Done, io::Result<()>)>,
+    after_compaction: Vec<(JournalCallback, io::Result<()>)>,
     failed: bool,
     on_failure: Option<OnFailure>,
 }
@@ -113,7 +113,7 @@ impl Journal {
     /// Returns the same errors as [`Journal::open`].
     pub fn inspect(disk: &dyn Disk) -> Result<BTreeMap<PartitionId, GroupState>, JournalError> {
         let owned = |(id, state)| (id, Arc::unwrap_or_clone(state));
-        JournalFile::look(disk).map(|groups| groups.0.into_iter().map(owned).collect())
+        JournalFile::inspect(disk).map(|groups| groups.0.into_iter().map(owned).collect())
     }
 
     fn with(disk: Arc<dyn Disk>, file: JournalFile, groups: Groups) -> Arc<Self> {
@@ -132,7 +132,7 @@ impl Journal {
             let queue = self.queue();
             (queue.groups.0.get(&id).cloned(), queue.lazy.of(id))
         };
-        waiting.over(state.map(Arc::unwrap_or_clone).unwrap_or_default())
+        waiting.apply_to(state.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
     /// Returns the roll checkpoint to send as a snapshot when the log start offset is `log_start`. The journal keeps this checkpoint until a later one can be sent, so the log may be purged up to it.
@@ -148,12 +148,12 @@ impl Journal {
     }
 
     /// Stores a vote and calls `done` after the sync. Votes become durable in call order.
-    pub fn put_vote(self: &Arc<Self>, id: PartitionId, vote: Bytes, done: Done) {
+    pub fn put_vote(self: &Arc<Self>, id: PartitionId, vote: Bytes, done: JournalCallback) {
         self.put(id, Change::Vote(vote), done);
     }
 
     /// Stores a checkpoint received from another replica. Call this before purging the log up to the checkpoint. For a local checkpoint, use [`super::Log::put_checkpoint`], which verifies that the log is synced that far.
-    pub fn put_checkpoint(self: &Arc<Self>, id: PartitionId, checkpoint: Checkpoint, done: Done) {
+    pub fn put_checkpoint(self: &Arc<Self>, id: PartitionId, checkpoint: Checkpoint, done: JournalCallback) {
         self.put(id, Change::Checkpoint(Box::new(checkpoint)), done);
     }
 
@@ -163,26 +163,26 @@ impl Journal {
         id: PartitionId,
         checkpoint: Checkpoint,
         sizes: Vec<(RaftIndex, u64)>,
-        done: Done,
+        done: JournalCallback,
     ) {
         self.queue().sizes.insert(id, sizes);
         self.put_checkpoint(id, checkpoint, done);
     }
 
     /// Stores the manifest of a log's cleaned segments. The segments must already be durable.
-    pub(super) fn put_cleaned(self: &Arc<Self>, id: PartitionId, manifest: Manifest, done: Done) {
+    pub(super) fn put_cleaned(self: &Arc<Self>, id: PartitionId, manifest: Manifest, done: JournalCallback) {
         self.put(id, Change::Cleaned(Arc::new(manifest)), done);
     }
 
     /// Removes a group and all its state. Later updates for the group are discarded until its log is opened again.
-    pub fn remove_group(self: &Arc<Self>, id: PartitionId, done: Done) {
+    pub fn remove_group(self: &Arc<Self>, id: PartitionId, done: JournalCallback) {
         {
             let mut queue = self.queue();
             queue.lazy.forget(id);
             queue.sizes.remove(&id);
             queue.removed.add(id);
         }
-        self.ask(Request::Record(Record::Group(id, Change::Removed)), done);
+        self.submit(Request::Record(Record::Group(id, Change::Removed)), done);
     }
 
     /// Called when a group's log is opened. If the group was removed earlier, updates for it are accepted again.
@@ -191,28 +191,28 @@ impl Journal {
     }
 
     /// Calls `done` once all earlier updates are durable. On a full disk, only votes, group removals and purge points are guaranteed to be durable.
-    pub fn sync(self: &Arc<Self>, done: Done) {
-        self.ask(Request::Sync, done);
+    pub fn sync(self: &Arc<Self>, done: JournalCallback) {
+        self.submit(Request::Sync, done);
     }
 
     /// Calls `done` once all earlier updates are durable, even on a full disk, or with the error that prevented it. Also waits for a running compaction. If no further updates follow, another process may then open the data directory.
-    pub fn sync_all(self: &Arc<Self>, done: Done) {
-        self.ask(Request::SyncAll, done);
+    pub fn sync_all(self: &Arc<Self>, done: JournalCallback) {
+        self.submit(Request::SyncAll, done);
     }
 
     /// Queues a committed index to be written with the next frame. [`super::Log::save_committed`] caps the index at the last flushed entry.
     pub fn put_committed(&self, id: PartitionId, committed: LogId) {
-        self.remember(id, |lazy| lazy.put_committed(id, committed));
+        self.put_deferred(id, |lazy| lazy.put_committed(id, committed));
     }
 
     /// Queues the id of the last purged entry to be written with the next frame.
     pub fn put_purged(&self, id: PartitionId, purged: LogId) {
-        self.remember(id, |lazy| lazy.put_purged(id, purged));
+        self.put_deferred(id, |lazy| lazy.put_purged(id, purged));
     }
 
     /// Queues a flushed mark, the position up to which a log's files are synced, to be written with the next frame.
     pub fn put_mark(&self, id: PartitionId, mark: FlushedPoint) {
-        self.remember(id, |lazy| lazy.put_mark(id, mark));
+        self.put_deferred(id, |lazy| lazy.put_mark(id, mark));
     }
 
     /// Stores each flushed mark that is newer than the group's current one. The marks are durable on return. No log may be open. Blocks.
@@ -223,7 +223,7 @@ impl Journal {
 
         let records: Vec<Record> = marks.into_iter().map(|(id, mark)| Record::Group(id, Change::Mark(mark))).collect();
         let (mut file, all) = (self.file.lock(), Vec::from_iter(&records));
-        if !file.has_room_for(&all)? && !file.fits(&all, 0) {
+        if !file.allocate_for(&all)? && !file.fits(&all, 0) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         file.append(&all)?;
@@ -231,7 +231,7 @@ impl Journal {
         Ok(())
     }
 
-    fn remember(&self, id: PartitionId, put: impl FnOnce(&mut Deferred)) {
+    fn put_deferred(&self, id: PartitionId, put: impl FnOnce(&mut DeferredUpdates)) {
         let mut queue = self.queue();
         if !queue.removed.has(id) {
             put(&mut queue.lazy);
@@ -265,11 +265,11 @@ impl Journal {
         self.queue().failed
     }
 
-    fn put(self: &Arc<Self>, id: PartitionId, change: Change, done: Done) {
-        self.ask(Request::Record(Record::Group(id, change)), done);
+    fn put(self: &Arc<Self>, id: PartitionId, change: Change, done: JournalCallback) {
+        self.submit(Request::Record(Record::Group(id, change)), done);
     }
 
-    fn ask(self: &Arc<Self>, asked: Request, done: Done) {
+    fn submit(self: &Arc<Self>, asked: Request, done: JournalCallback) {
         let mut queue = self.queue();
         if let Request::Record(Record::Group(id, change)) = &asked
             && queue.removed.has(*id)
@@ -331,7 +331,7 @@ impl Journal {
         let mut file = self.file.lock();
         let records = asked.iter().filter_map(|it| if let Request::Record(record) = it { Some(record) } else { None });
         let all: Vec<&Record> = records.chain(lazy).collect();
-        let part = if file.has_room_for(&all)? { Some(Priority::All) } else { part_that_fits(&file, asked, &all) };
+        let part = if file.allocate_for(&all)? { Some(Priority::All) } else { part_that_fits(&file, asked, &all) };
         let is_written = |record: &Record| part.is_some_and(|part| part.has(record));
         let written: Vec<&Record> = all.into_iter().filter(|it| is_written(it)).collect();
         file.append(&written)?;
@@ -368,9 +368,9 @@ impl Journal {
     fn defer_if_compacting(
         &self,
         asked: &Request,
-        done: Done,
+        done: JournalCallback,
         result: io::Result<()>,
-    ) -> Option<(Done, io::Result<()>)> {
+    ) -> Option<(JournalCallback, io::Result<()>)> {
         let mut queue = self.queue();
         if queue.compacting && matches!(asked, Request::SyncAll) {
             queue.after_compaction.push((done, result));
@@ -421,5 +421,5 @@ fn copy_of(error: &io::Error) -> io::Error {
 #[cfg(test)]
 mod tests;
 
-#[cfg(all(test, feature = "interleave"))]
+#[cfg(test)]
 mod interleavings;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::{Disk, Open};
-use super::entry::{Body, RaftEntryKind};
+use super::entry::{EntryBody, RaftEntryKind};
 use super::test_kit::{Kit, PARTITION, assert_golden, batch, entry, stamped, timed_batch};
 use super::*;
 use crate::ids::{LogId, Offset, RaftIndex, Term, Timestamp};
@@ -103,10 +103,10 @@ fn raft_reads_back_entries_and_summaries() {
             [id(1, 0), id(1, 1), id(1, 2), id(1, 3), id(1, 4), id(2, 5), id(2, 6), id(2, 7)]
         );
         assert_eq!(all.iter().map(|it| it.base_offset.0).collect::<Vec<_>>(), [0, 0, 2, 5, 9, 9, 12, 14]);
-        assert_eq!(all[3].body, Body::Records(stored[2].clone().into()));
+        assert_eq!(all[3].body, EntryBody::Records(stored[2].clone().into()));
         assert_eq!(
             all[4].body,
-            Body::Raft { kind: RaftEntryKind::Membership, body: Bytes::from_static(b"three voters") }
+            EntryBody::Raft { kind: RaftEntryKind::Membership, body: Bytes::from_static(b"three voters") }
         );
         assert_eq!(kit.log.read_entries(range(2, 8), 1).expect("one at least").len(), 1);
         assert!(matches!(kit.log.read_entries(range(7, 9), 1), Err(LogError::NoSuchEntries { .. })));
@@ -128,14 +128,14 @@ fn raft_reads_back_entries_and_summaries() {
 fn an_append_that_does_not_follow_changes_nothing() {
     let (kit, _) = mixed(1 << 20);
     let before = kit.log.state();
-    let blank = || Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
+    let blank = || EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
     let append = |entries: &[entry::NewEntry]| kit.log.append(entries).expect_err("refused");
     assert!(matches!(append(&[entry(2, 9, blank())]), LogError::Gap { .. }));
     assert!(matches!(append(&[entry(2, 7, blank())]), LogError::Gap { .. }));
     assert!(matches!(append(&[entry(2, 8, blank()), entry(2, 10, blank())]), LogError::Gap { .. }));
     assert!(matches!(append(&[entry(1, 8, blank())]), LogError::TermFalls { .. }));
     let short = batch(1, 1, 10).slice(..70);
-    assert!(matches!(append(&[entry(2, 8, Body::Records(short))]), LogError::NotABatch(_)));
+    assert!(matches!(append(&[entry(2, 8, EntryBody::Records(short))]), LogError::NotABatch(_)));
     assert_eq!(kit.log.state(), before);
     kit.append_raft(2, RaftEntryKind::Blank, b"");
 }
@@ -143,9 +143,9 @@ fn an_append_that_does_not_follow_changes_nothing() {
 #[test]
 fn many_entries_of_one_append_go_to_as_many_segments_as_they_need() {
     let kit = Kit::new(1000);
-    let entries: Vec<_> = (0..700).map(|index| entry(1, index, Body::Records(batch(index, 2, 100)))).collect();
+    let entries: Vec<_> = (0..700).map(|index| entry(1, index, EntryBody::Records(batch(index, 2, 100)))).collect();
     let appended = kit.log.append(&entries).expect("the disk works");
-    assert_eq!(appended, Appended { last: id(1, 699), next_offset: Offset(1400) });
+    assert_eq!(appended, LogAppendInfo { last: id(1, 699), next_offset: Offset(1400) });
     let segments = kit.log.segments();
     assert!(segments.len() > 100);
     assert!(segments.iter().all(|segment| segment.size_bytes <= 1000));
@@ -182,7 +182,7 @@ fn a_failed_sync_stops_the_log_for_good() {
     assert!(matches!(kit.log.end_flush(plan), Err(LogError::Failed)));
     let again = kit.log.begin_flush().expect("nothing is durable");
     assert!(again.run().is_err(), "the flush must fail even though a retried sync would succeed");
-    let blank = Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
+    let blank = EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
     assert!(matches!(kit.log.append(&[entry(2, 8, blank)]), Err(LogError::Failed)));
     assert_eq!(kit.log.state().flushed, None);
 }
@@ -203,8 +203,8 @@ fn truncated_entries_are_replaced_and_stay_away_after_a_restart() {
             assert_eq!(state.log_end_offset, before[usize::try_from(from).unwrap()].base_offset);
             assert_eq!(state.flushed, state.last);
             let one = batch(77, 2, 30);
-            kit.append_at(9, from, Body::Records(one.clone()));
-            kit.append_at(9, from + 1, Body::Records(one.clone()));
+            kit.append_at(9, from, EntryBody::Records(one.clone()));
+            kit.append_at(9, from + 1, EntryBody::Records(one.clone()));
             kit.flush();
             let offset = state.log_end_offset.0;
             let expected = [stamped(&one, offset, 9), stamped(&one, offset + 2, 9)].concat();
@@ -226,7 +226,7 @@ fn a_flush_begun_before_a_truncation_says_nothing_of_what_came_after() {
     let plan = kit.log.begin_flush().expect("all is dirty");
     kit.log.truncate_from(RaftIndex(3)).expect("none is committed");
     for index in 3..9 {
-        kit.append_at(5, index, Body::Records(batch(index, 1, 10)));
+        kit.append_at(5, index, EntryBody::Records(batch(index, 1, 10)));
     }
     plan.run().expect("the disk works");
     assert_eq!(kit.log.end_flush(plan).expect("the disk works"), None);
@@ -275,7 +275,7 @@ fn purged_entries_are_gone_and_segments_below_the_log_start_with_them() {
     kit.log.purge(id(1, 2)).expect("in the log");
     assert!(matches!(kit.log.read_entries(range(2, 4), 9), Err(LogError::NoSuchEntries { .. })));
     assert_eq!(kit.log.read_entries(range(3, 4), 9).expect("there").len(), 1);
-    assert_eq!(kit.log.delete_before(Offset(0)), Deleted::default(), "clients may still read them");
+    assert_eq!(kit.log.delete_before(Offset(0)), DeletedSegments::default(), "clients may still read them");
     assert_eq!(kit.read(0, 1 << 20, 14).expect("there"), stored.concat());
     kit.log.purge(id(2, 7)).expect("in the log");
     let files = kit.files(".log").len();
@@ -443,11 +443,11 @@ fn cold_bytes_are_checked_before_they_are_served() {
     let (kit, stored) = mixed(1 << 20);
     kit.flush();
     let path = format!("{}/{}", directory(PARTITION), kit.files(".log")[0]);
-    assert!(matches!(kit.log.read(Offset(0), 99, Offset(14)).expect("there"), Reading::Fetched(_)));
+    assert!(matches!(kit.log.read(Offset(0), 99, Offset(14)).expect("there"), LogReadOutcome::Fetched(_)));
     kit.disk.set_cold(&path).expect("there");
     let at = u64::try_from(61 + stored[0].len() + 100).expect("small");
     kit.disk.flip_bit(&path, at, 1).expect("there");
-    let Reading::NeedsDevice(cold) = kit.log.read(Offset(0), 99, Offset(14)).expect("there") else {
+    let LogReadOutcome::NeedsDevice(cold) = kit.log.read(Offset(0), 99, Offset(14)).expect("there") else {
         panic!("a cold read must return NeedsDevice");
     };
     let found = kit.log.warm(cold).expect("the disk works");
@@ -514,7 +514,7 @@ fn an_index_file_is_used_and_a_bad_one_is_built_again() {
         let by_index = kit
             .log
             .read_entries(range(u64::try_from(from).expect("small"), u64::try_from(from).expect("small") + 1), 1);
-        assert_eq!(by_index.expect("there")[0].body, Body::Records(one.into()));
+        assert_eq!(by_index.expect("there")[0].body, EntryBody::Records(one.into()));
     }
 }
 

@@ -14,11 +14,11 @@ use crate::log::cleaned::set::CleanedSet;
 use crate::log::disk::Disk;
 use crate::log::entry_cache::EntryCache;
 use crate::log::epochs::EpochTable;
-use crate::log::error::{Damage, LogError};
-use crate::log::journal::{Done, Journal};
+use crate::log::error::{CorruptRange, LogError};
+use crate::log::journal::{JournalCallback, Journal};
 use crate::log::name::SegmentName;
 use crate::log::segment::Segment;
-use crate::log::unflushed::Unflushed;
+use crate::log::unflushed::UnflushedBuffer;
 use crate::protocol::batch::crc32c;
 use crate::sync::{Mutex, MutexGuard, ReadGuard, RwLock, WriteGuard, order};
 
@@ -54,7 +54,7 @@ impl LogConfig {
 
 /// Describes how the previous process shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OpenAfter {
+pub struct PreviousShutdown {
     /// Whether the previous process closed this log with [`Log::close_cleanly`] and wrote nothing afterward.
     pub clean: bool,
 }
@@ -74,7 +74,7 @@ pub struct LogState {
 
 /// The end of the log after [`Log::append`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct LogAppendInfo {
     /// The log's last entry.
     pub last: LogId,
     /// The base offset of the next entry.
@@ -107,9 +107,9 @@ impl SegmentInfo {
 }
 
 /// Receives corruption reports from a log and arranges repairs. Its methods are called with no log lock held, and must not block.
-pub trait DamageHandler: Send + Sync {
+pub trait CorruptionHandler: Send + Sync {
     /// Called when a new corrupt range is found.
-    fn found(&self, damage: &Damage);
+    fn found(&self, damage: &CorruptRange);
     /// Called when previously reported corruption is still present.
     fn remains(&self);
     /// Returns whether corruption will be repaired, in which case readers can wait for the repair.
@@ -123,7 +123,7 @@ pub struct Log {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) journal: Arc<Journal>,
     writer: Mutex<Writer, order::Writer>,
-    shared: RwLock<Shared, order::Log>,
+    shared: RwLock<SharedLogState, order::Log>,
     /// Whether a write or sync has failed. If so, the log accepts no more writes.
     pub(super) failed: Arc<AtomicBool>,
     /// Deleted segments whose files could not be removed yet, oldest first.
@@ -134,7 +134,7 @@ pub struct Log {
     /// Segments whose complete index is in memory, least recently loaded first.
     loaded: Mutex<VecDeque<Arc<Segment>>, order::Loaded>,
     /// The handler that is notified of corruption and may start a repair.
-    pub(super) damage_handler: OnceLock<Box<dyn DamageHandler>>,
+    pub(super) damage_handler: OnceLock<Box<dyn CorruptionHandler>>,
 }
 
 pub(super) struct Writer {
@@ -145,7 +145,7 @@ pub(super) struct Writer {
     pub(super) last_durable_generation: u32,
 }
 
-pub(super) struct Shared {
+pub(super) struct SharedLogState {
     /// The segments of the Raft log, oldest first. Each starts where the previous one ends.
     pub(super) segments: Vec<Arc<Segment>>,
     /// The cleaned segments, which serve all reads below the cleaned end offset.
@@ -160,7 +160,7 @@ pub(super) struct Shared {
     pub(super) committed: Option<LogId>,
     pub(in crate::log) epochs: EpochTable,
     pub(super) recent: EntryCache,
-    pub(super) unflushed: Unflushed,
+    pub(super) unflushed: UnflushedBuffer,
     /// Segments that may have unsynced bytes, oldest first.
     pub(super) dirty: VecDeque<Arc<Segment>>,
     /// The number of segment files created. `files_created_synced` counts those whose directory entry is durable.
@@ -185,7 +185,7 @@ impl Log {
         journal: Arc<Journal>,
         id: PartitionId,
         writer: Writer,
-        shared: Shared,
+        shared: SharedLogState,
     ) -> Self {
         Self {
             id,
@@ -244,7 +244,7 @@ impl Log {
     ///
     /// # Errors
     /// [`LogError::NotFlushed`] if the entry is not durable yet, or [`LogError::Closed`]. In both cases `done` is not called.
-    pub fn put_checkpoint(&self, checkpoint: Checkpoint, done: Done) -> Result<(), LogError> {
+    pub fn put_checkpoint(&self, checkpoint: Checkpoint, done: JournalCallback) -> Result<(), LogError> {
         let flushed = self.shared().flushed;
         if self.is_closed() {
             return Err(LogError::Closed);
@@ -292,7 +292,7 @@ impl Log {
         is_purged || self.id_at(committed.index) == Some(committed)
     }
 
-    pub(super) fn put_committed(&self, shared: &Shared) {
+    pub(super) fn put_committed(&self, shared: &SharedLogState) {
         let (Some(committed), Some(flushed)) = (shared.committed, shared.flushed) else { return };
         if self.is_closed() {
             return;
@@ -324,7 +324,7 @@ impl Log {
     /// Like [`Log::close`], but does not block. Returns `false` without closing the log if another thread is using its files.
     pub fn try_close(&self) -> bool {
         let Some(_writer) = self.writer_if_free() else { return false };
-        let has_ended = self.background.end_at_once();
+        let has_ended = self.background.try_end();
         if has_ended {
             self.mark_closed();
         }
@@ -348,11 +348,11 @@ impl Log {
         if self.is_closed() { Err(LogError::Closed) } else { self.check_not_failed() }
     }
 
-    pub(super) fn shared(&self) -> ReadGuard<'_, Shared, order::Log> {
+    pub(super) fn shared(&self) -> ReadGuard<'_, SharedLogState, order::Log> {
         self.shared.read()
     }
 
-    pub(super) fn shared_mut(&self) -> WriteGuard<'_, Shared, order::Log> {
+    pub(super) fn shared_mut(&self) -> WriteGuard<'_, SharedLogState, order::Log> {
         self.shared.write()
     }
 
@@ -362,9 +362,9 @@ impl Log {
     }
 
     /// Loads a segment's complete index and returns newly found corrupt ranges. If too many indexes are in memory, evicts the least recently loaded one. Blocks.
-    pub(super) fn load_index(&self, segment: &Arc<Segment>) -> Result<Vec<Damage>, std::io::Error> {
+    pub(super) fn load_index(&self, segment: &Arc<Segment>) -> Result<Vec<CorruptRange>, std::io::Error> {
         let found = segment.load_index(self.disk.as_ref())?;
-        self.report_damage(&found);
+        self.report_corruption(&found);
 
         let mut loaded = self.loaded.lock();
         loaded.retain(|it| !Arc::ptr_eq(it, segment));
@@ -389,11 +389,11 @@ impl Log {
     pub(super) fn write_index_later(&self, segment: &Arc<Segment>) {
         let (disk, segment) = (Arc::clone(&self.disk), Arc::clone(segment));
         // Errors are ignored, because the index file is only a cache.
-        self.background.later(&self.disk, move || drop(segment.write_index(disk.as_ref())));
+        self.background.schedule(&self.disk, move || drop(segment.write_index(disk.as_ref())));
     }
 }
 
-impl Shared {
+impl SharedLogState {
     /// Returns the state of a log that has never had an entry.
     pub(super) fn empty() -> Self {
         Self {
@@ -407,7 +407,7 @@ impl Shared {
             committed: None,
             epochs: EpochTable::default(),
             recent: EntryCache::default(),
-            unflushed: Unflushed::default(),
+            unflushed: UnflushedBuffer::default(),
             dirty: VecDeque::new(),
             files_created: 0,
             files_created_synced: 0,

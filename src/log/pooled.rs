@@ -16,7 +16,7 @@ const SMALL_BYTES: usize = BUFFER_BYTES / 2;
 const FREE_MAX: usize = 128;
 /// When more than this many bytes are in use, clients are reading slowly, so responses are made smaller.
 const USED_BYTES_MAX: usize = 256 << 20;
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 static FREE: LazyLock<Mutex<Vec<Vec<u8>>>> = LazyLock::new(Mutex::default);
 static USED_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -53,8 +53,8 @@ impl Drop for Buffer {
 
 /// Returns the maximum number of bytes that one response should copy, given the current memory usage.
 #[must_use]
-pub fn answer_bytes_max() -> usize {
-    if USED_BYTES.load(Relaxed) > USED_BYTES_MAX { SMALL_BYTES } else { ANSWER_BYTES_MAX }
+pub fn response_bytes_max() -> usize {
+    if USED_BYTES.load(Relaxed) > USED_BYTES_MAX { SMALL_BYTES } else { RESPONSE_BYTES_MAX }
 }
 
 /// Copies `len` bytes at `pos` into buffers and appends them to `slices`. A slice never exposes stale bytes of a reused buffer.

@@ -15,30 +15,30 @@ use std::sync::Arc;
 use super::append::allocate_slack;
 use super::checkpoint::{Checkpoint, FilePosition, FlushedPoint};
 use super::cleaned::set::CleanedSet;
-use super::contents::damage_of;
+use super::contents::corrupt_ranges_of;
 use super::disk::Disk;
-use super::entry::{Fault, Point};
+use super::entry::{EntryFault, SegmentPoint};
 use super::epochs::EpochTable;
-use super::error::{Damage, LogError};
+use super::error::{CorruptRange, LogError};
 use super::journal::{GroupState, Journal};
 use super::name::{CLEANED, CUT, LOG, SegmentName, cleaned_directory, directory};
-use super::partition_log::{Log, LogConfig, OpenAfter, Shared, Writer};
-use super::recovery::files::{Files, LiveFile, prune_cuts};
-use super::recovery::scan::{Scan, ScanResult, Scanned, Start, superseded_end};
-use super::segment::{DamagedRange, Segment, State, path};
+use super::partition_log::{Log, LogConfig, PreviousShutdown, SharedLogState, Writer};
+use super::recovery::files::{SegmentFiles, LiveFile, prune_cuts};
+use super::recovery::scan::{Scan, ScanResult, ScannedFile, ScanStart, superseded_end};
+use super::segment::{CorruptSpan, Segment, State, path};
 use crate::ids::{LogId, Offset, PartitionId, RaftIndex};
 
 /// The outcome of recovering a log when it is opened.
 #[derive(Debug, Default)]
-pub struct Recovered {
+pub struct LogRecoveryReport {
     /// The latest checkpoint at or before the end of the log. The state machine is restored from it.
     pub checkpoint: Option<Checkpoint>,
     /// An entry that is known to be committed, at or before the end of the log.
     pub committed: Option<LogId>,
     /// The tail that recovery truncated, if any.
-    pub cut: Option<CutReport>,
+    pub cut: Option<TruncatedTail>,
     /// The corrupt ranges in the part of the log that recovery scanned. Later reads may find more.
-    pub damage: Vec<Damage>,
+    pub damage: Vec<CorruptRange>,
     /// Whether durable entries are missing from the end of the log. If so, this replica must not vote as if its log were complete.
     pub forgotten: bool,
     /// The number of bytes that recovery scanned.
@@ -47,7 +47,7 @@ pub struct Recovered {
 
 /// Describes the tail that recovery truncated from a log. None of it was durable, unless the log has lost acknowledged entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CutReport {
+pub struct TruncatedTail {
     /// The path of the truncated file.
     pub path: String,
     /// The new length of the file.
@@ -55,7 +55,7 @@ pub struct CutReport {
     /// The number of bytes removed: the file's tail up to its last non-zero byte, plus all later files.
     pub bytes: u64,
     /// The validation failure at which the scan stopped.
-    pub fault: Fault,
+    pub fault: EntryFault,
     /// The path of the file that preserves the removed bytes, or `None` if there was no space for it.
     pub kept_as: Option<String>,
 }
@@ -70,8 +70,8 @@ impl Log {
         journal: Arc<Journal>,
         id: PartitionId,
         config: LogConfig,
-        how: OpenAfter,
-    ) -> Result<(Self, Recovered), LogError> {
+        how: PreviousShutdown,
+    ) -> Result<(Self, LogRecoveryReport), LogError> {
         let dir = directory(id);
         let (existed, has_cleaned) = match disk.list(&dir) {
             Ok(entries) => (true, entries.iter().any(|entry| entry.name == CLEANED)),
@@ -79,7 +79,7 @@ impl Log {
             Err(error) => return Err(error.into()),
         };
         if !existed {
-            journal.parents().will_make(id);
+            journal.parents().will_create(id);
             disk.create_dir_all(&dir)?;
         }
         journal.parents().sync(disk.as_ref(), id, how.clean)?;
@@ -90,12 +90,12 @@ impl Log {
 
         journal.begin_group(id);
         let mut group = journal.group(id);
-        if let Some(cut) = group.cut().filter(|cut| group.purged != Some(*cut)) {
+        if let Some(cut) = group.purge_point().filter(|cut| group.purged != Some(*cut)) {
             group.purged = Some(cut);
             journal.put_purged(id, cut);
         }
 
-        let files = Files::open(disk.as_ref(), &dir, group.purged)?;
+        let files = SegmentFiles::open(disk.as_ref(), &dir, group.purged)?;
         let has_raft_start = files.live.first().is_none_or(|first| match group.purged {
             Some(purged) => first.name.first_index <= purged.index.next(),
             None => first.name.first_offset.0 == 0,
@@ -124,14 +124,14 @@ struct Recovery {
 }
 
 impl Recovery {
-    fn run(self, mut files: Files) -> Result<(Log, Recovered), LogError> {
+    fn run(self, mut files: SegmentFiles) -> Result<(Log, LogRecoveryReport), LogError> {
         let durable = files.durable(&self.group);
         let marks = self.group.mark.into_iter().chain(self.group.checkpoint().and_then(Checkpoint::mark));
         let marks: Vec<FlushedPoint> = marks.filter(|mark| files.durable_by(mark) == Some(mark.id.index)).collect();
         // Prune old `.cut` files before this recovery adds its own, because their names do not reveal their age.
         prune_cuts(self.disk.as_ref(), &self.dir)?;
         let headless = self.put_unsynced_aside(&mut files, durable.is_some())?;
-        self.stand_in_for_first(&mut files, durable)?;
+        self.replace_missing_first_file(&mut files, durable)?;
 
         let (start, lost) = self.start(&files);
         let first = start.file;
@@ -148,10 +148,10 @@ impl Recovery {
         let scan = Scan { files: &files, durable, marks, terms: None, epochs: EpochTable::default(), last: None };
         let outcome = scan.run(start)?;
         let mut recovered =
-            Recovered { forgotten: outcome.forgotten || lost, read_bytes: outcome.read_bytes, ..Recovered::default() };
-        recovered.cut = self.cut(&mut files, first, &outcome)?.or(headless);
-        if let Some(reset) = self.reset(&outcome, &recovered)? {
-            return Ok(self.begin_anew(files, &reset, recovered));
+            LogRecoveryReport { forgotten: outcome.forgotten || lost, read_bytes: outcome.read_bytes, ..LogRecoveryReport::default() };
+        recovered.cut = self.truncate_tail(&mut files, first, &outcome)?.or(headless);
+        if let Some(reset) = self.reset_checkpoint(&outcome, &recovered)? {
+            return Ok(self.reset_to_checkpoint(files, &reset, recovered));
         }
 
         let known = self.group.mark.is_some() || self.group.purged.is_some() || !self.group.checkpoints.is_empty();
@@ -166,7 +166,7 @@ impl Recovery {
     }
 
     /// Sets aside the files that remain after a power failure lost a log's unsynced first file. This is the case if the log has no purge point or known durable entry, and its files do not start at index 0. Flushes sync the oldest file first, so nothing in the remaining files was acknowledged.
-    fn put_unsynced_aside(&self, files: &mut Files, has_durable: bool) -> Result<Option<CutReport>, LogError> {
+    fn put_unsynced_aside(&self, files: &mut SegmentFiles, has_durable: bool) -> Result<Option<TruncatedTail>, LogError> {
         let Some(name) = files.live.first().map(|file| file.name) else { return Ok(None) };
         let known = has_durable || self.group.purged.is_some() || !self.group.checkpoints.is_empty();
         if known || name.first_index == RaftIndex(0) {
@@ -175,11 +175,11 @@ impl Recovery {
         let bytes = files.put_aside(self.disk.as_ref(), &self.dir, 0)?;
         self.disk.sync_dir(&self.dir).map_err(LogError::Sync)?;
         let kept_as = Some(path(&self.dir, name, CUT));
-        Ok(Some(CutReport { path: path(&self.dir, name, LOG), position: 0, bytes, fault: Fault::Missing, kept_as }))
+        Ok(Some(TruncatedTail { path: path(&self.dir, name, LOG), position: 0, bytes, fault: EntryFault::Missing, kept_as }))
     }
 
     /// Creates an empty placeholder file at the start of the log if its first files were durable but are missing. Their entries then count as missing from that file, like any other corrupt range: the rest of the log is served, and the entries can be repaired online or offline.
-    fn stand_in_for_first(&self, files: &mut Files, durable: Option<RaftIndex>) -> Result<(), LogError> {
+    fn replace_missing_first_file(&self, files: &mut SegmentFiles, durable: Option<RaftIndex>) -> Result<(), LogError> {
         let Some(kept) = files.live.first().map(|file| file.name) else { return Ok(()) };
         let cut = self.group.purged;
         let first_index = cut.map_or(RaftIndex(0), |cut| cut.index.next());
@@ -197,38 +197,38 @@ impl Recovery {
     }
 
     /// Returns where the recovery scan starts: at the checkpoint if its file position still exists, otherwise at the start of the log. The flag is `true` if the checkpoint's file position is missing.
-    fn start(&self, files: &Files) -> (Start, bool) {
+    fn start(&self, files: &SegmentFiles) -> (ScanStart, bool) {
         let from_first = |last, epochs| {
-            let at = files.live.first().map(|file| Point::start_of(file.name)).unwrap_or_default();
-            Start { file: 0, at, last, epochs }
+            let at = files.live.first().map(|file| SegmentPoint::start_of(file.name)).unwrap_or_default();
+            ScanStart { file: 0, at, last, epochs }
         };
-        let purged = |at: &Start| self.group.purged.filter(|it| it.index.next() == at.at.index);
+        let purged = |at: &ScanStart| self.group.purged.filter(|it| it.index.next() == at.at.index);
         let Some(checkpoint) = self.group.checkpoint() else {
             let start = from_first(None, EpochTable::default());
-            return (Start { last: purged(&start), ..start }, false);
+            return (ScanStart { last: purged(&start), ..start }, false);
         };
 
         let epochs = EpochTable::new(checkpoint.epochs.clone()).unwrap_or_default();
-        let at = Point { pos: 0, index: checkpoint.id.index.next(), offset: checkpoint.next_offset };
+        let at = SegmentPoint { pos: 0, index: checkpoint.id.index.next(), offset: checkpoint.next_offset };
         let begins = |file: &LiveFile| file.name.first_index == at.index && file.name.first_offset == at.offset;
         if let Some(file) = files.live.iter().position(begins) {
-            return (Start { file, at, last: Some(checkpoint.id), epochs }, false);
+            return (ScanStart { file, at, last: Some(checkpoint.id), epochs }, false);
         }
         if let Some(place) = checkpoint.place
             && let Some(file) = files.live.iter().position(|file| file.name == place.segment)
             && place.position <= files.live[file].len
             && files.live[file].superseded_from.is_none_or(|from| from >= at.index)
         {
-            let at = Point { pos: place.position, ..at };
-            return (Start { file, at, last: Some(checkpoint.id), epochs }, false);
+            let at = SegmentPoint { pos: place.position, ..at };
+            return (ScanStart { file, at, last: Some(checkpoint.id), epochs }, false);
         }
 
         let start = from_first(None, EpochTable::default());
-        (Start { last: purged(&start), ..start }, checkpoint.place.is_some())
+        (ScanStart { last: purged(&start), ..start }, checkpoint.place.is_some())
     }
 
     /// Truncates everything past the recovered end of the log, and saves a copy of the removed bytes.
-    fn cut(&self, files: &mut Files, first: usize, outcome: &ScanResult) -> Result<Option<CutReport>, LogError> {
+    fn truncate_tail(&self, files: &mut SegmentFiles, first: usize, outcome: &ScanResult) -> Result<Option<TruncatedTail>, LogError> {
         let disk = self.disk.as_ref();
         let ends = first + outcome.files.len();
         let mut report = None;
@@ -242,7 +242,7 @@ impl Recovery {
                 let (bytes, kept_as) = file.copy_tail(disk, &self.dir, end)?;
                 if bytes > 0 {
                     let path = path(&self.dir, file.name, LOG);
-                    report = Some(CutReport { path, position: end, bytes, fault, kept_as });
+                    report = Some(TruncatedTail { path, position: end, bytes, fault, kept_as });
                 }
             }
             file.file.set_len(end)?;
@@ -253,7 +253,7 @@ impl Recovery {
             let name = files.live[ends].name;
             let behind = files.put_aside(disk, &self.dir, ends)?;
             let kept = path(&self.dir, name, CUT);
-            let report = report.get_or_insert_with(|| CutReport {
+            let report = report.get_or_insert_with(|| TruncatedTail {
                 path: path(&self.dir, name, LOG),
                 position: 0,
                 bytes: 0,
@@ -266,7 +266,7 @@ impl Recovery {
     }
 
     /// Returns the checkpoint to reset the log to, if a snapshot or purge went past the end of the log.
-    fn reset(&self, outcome: &ScanResult, recovered: &Recovered) -> Result<Option<Checkpoint>, LogError> {
+    fn reset_checkpoint(&self, outcome: &ScanResult, recovered: &LogRecoveryReport) -> Result<Option<Checkpoint>, LogError> {
         let end = outcome.last;
         if let Some(received) = self.group.checkpoint().filter(|it| it.place.is_none())
             && end.is_none_or(|end| end.index < received.id.index)
@@ -284,38 +284,38 @@ impl Recovery {
     }
 
     /// Resets the log to start after a checkpoint. The old files are kept until the journal has recorded the purge and a new flushed mark. Otherwise the next recovery would see the old mark and conclude that durable entries were lost.
-    fn begin_anew(self, files: Files, at: &Checkpoint, recovered: Recovered) -> (Log, Recovered) {
+    fn reset_to_checkpoint(self, files: SegmentFiles, at: &Checkpoint, recovered: LogRecoveryReport) -> (Log, LogRecoveryReport) {
         let generation = files.generation + 1;
         self.journal.put_purged(self.id, at.id);
         self.journal.put_mark(self.id, FlushedPoint::beginning(at, generation));
 
-        let shared = Shared {
+        let shared = SharedLogState {
             purged: Some(at.id),
             last: Some(at.id),
             next_offset: at.next_offset,
             flushed: Some(at.id),
             epochs: EpochTable::new(at.epochs.clone()).unwrap_or_default(),
-            ..Shared::empty()
+            ..SharedLogState::empty()
         };
         let checkpoint = Some(at.clone());
         let writer = Writer { config: self.config, generation, last_durable_generation: files.generation };
         let committed = self.group.committed.filter(|it| it.index <= at.id.index);
 
         let gone =
-            |file: LiveFile| Segment::new(&self.dir, file.name, file.file, State::at(Point::start_of(file.name)));
+            |file: LiveFile| Segment::new(&self.dir, file.name, file.file, State::at(SegmentPoint::start_of(file.name)));
         let gone: Vec<_> = files.live.into_iter().map(gone).collect();
         let log = Log::new(self.disk, self.journal, self.id, writer, shared);
         log.remove_later(gone);
-        (log, Recovered { checkpoint, committed, ..recovered })
+        (log, LogRecoveryReport { checkpoint, committed, ..recovered })
     }
 
     fn finish(
         self,
-        files: Files,
+        files: SegmentFiles,
         first: usize,
         outcome: ScanResult,
-        mut recovered: Recovered,
-    ) -> Result<(Log, Recovered), LogError> {
+        mut recovered: LogRecoveryReport,
+    ) -> Result<(Log, LogRecoveryReport), LogError> {
         let segments = self.segments(&files, first, outcome.files)?;
         let last = outcome.last;
         let next_offset = segments.last().map_or(Offset(0), |segment| segment.lock().end.offset);
@@ -324,16 +324,16 @@ impl Recovery {
             FlushedPoint { id, next_offset, place }
         });
 
-        recovered.damage = damage_of(&segments);
+        recovered.damage = corrupt_ranges_of(&segments);
         let known = self.group.mark.is_some() || !self.group.checkpoints.is_empty();
         let first = self.group.purged.map(|cut| cut.index.next()).or(known.then_some(RaftIndex(0)));
         if let (Some(kept), Some(first)) = (segments.first(), first)
             && kept.name.first_index > first
         {
-            let to = Point::start_of(kept.name);
+            let to = SegmentPoint::start_of(kept.name);
             recovered
                 .damage
-                .insert(0, kept.damage(DamagedRange { from: Point { index: first, ..to }, to, fault: Fault::Missing }));
+                .insert(0, kept.corrupt_range(CorruptSpan { from: SegmentPoint { index: first, ..to }, to, fault: EntryFault::Missing }));
         }
 
         recovered.committed =
@@ -351,7 +351,7 @@ impl Recovery {
         }
 
         let changed = files.changed || recovered.cut.is_some();
-        let shared = Shared {
+        let shared = SharedLogState {
             has_active: !segments.is_empty(),
             segments,
             purged: self.group.purged,
@@ -362,7 +362,7 @@ impl Recovery {
             epochs: outcome.epochs,
             durable,
             marked: self.group.mark,
-            ..Shared::empty()
+            ..SharedLogState::empty()
         };
         let generation = files.generation + u32::from(changed);
         let writer = Writer { config: self.config, generation, last_durable_generation: files.generation };
@@ -373,12 +373,12 @@ impl Recovery {
         Ok((log, recovered))
     }
 
-    fn segments(&self, files: &Files, first: usize, scanned: Vec<Scanned>) -> Result<Vec<Arc<Segment>>, LogError> {
+    fn segments(&self, files: &SegmentFiles, first: usize, scanned: Vec<ScannedFile>) -> Result<Vec<Arc<Segment>>, LogError> {
         let mut scanned = scanned.into_iter();
         let count = files.live.len();
         let mut segments = Vec::with_capacity(count);
         for (number, file) in files.live.iter().enumerate() {
-            let next = files.live.get(number + 1).map(|next| Point::start_of(next.name));
+            let next = files.live.get(number + 1).map(|next| SegmentPoint::start_of(next.name));
             let mut state = if number >= first {
                 let scanned = scanned.next().expect("every file from `first` on was scanned or set aside");
                 state_of(scanned)
@@ -387,14 +387,14 @@ impl Recovery {
                 let (end, bad) = match file.superseded_from {
                     Some(_) => superseded_end(file, next)?,
                     None => {
-                        let (from, to) = (Point::start_of(file.name), Point { pos: file.len, ..next });
+                        let (from, to) = (SegmentPoint::start_of(file.name), SegmentPoint { pos: file.len, ..next });
                         let is_gone = file.len == 0 && from.index < to.index;
-                        (to, is_gone.then_some(DamagedRange { from, to, fault: Fault::Missing }))
+                        (to, is_gone.then_some(CorruptSpan { from, to, fault: EntryFault::Missing }))
                     }
                 };
                 let mut state = State::at(end);
                 if let Some(bad) = bad {
-                    state.add_bad(bad);
+                    state.add_corruption(bad);
                 }
                 state
             };
@@ -406,13 +406,13 @@ impl Recovery {
     }
 }
 
-fn state_of(scanned: Scanned) -> State {
+fn state_of(scanned: ScannedFile) -> State {
     let chunks = scanned.chunks();
     let mut state = State::at(scanned.end);
     chunks.for_each(|chunk| state.checked.set(chunk, true));
     state.index = Some(scanned.index);
     for bad in scanned.bad {
-        state.add_bad(bad);
+        state.add_corruption(bad);
     }
     state
 }

@@ -17,8 +17,8 @@ use bytes::Bytes;
 use super::aborted_index::AbortedIndex;
 use super::cleaned::manifest::CleanedFile;
 use super::disk::{Disk, DiskFile, Open};
-use super::entry::{Fault, Point, RAFT_MAGIC, StampedEntry};
-use super::error::Damage;
+use super::entry::{EntryFault, SegmentPoint, RAFT_MAGIC, StampedEntry};
+use super::error::CorruptRange;
 use super::index::{Index, NO_TIMESTAMP};
 use super::name::{ABORTED, INDEX, LOG, SegmentName};
 use crate::ids::{Offset, RaftIndex, Timestamp};
@@ -41,7 +41,7 @@ pub(super) struct Segment {
 /// The mutable state of a segment.
 pub(super) struct State {
     /// The end of the data that is visible to readers.
-    pub(in crate::log) end: Point,
+    pub(in crate::log) end: SegmentPoint,
     /// Whether the segment is closed for appends.
     pub(super) sealed: bool,
     /// The sparse index, or `None` if it is not loaded. It may cover only the tail of the segment.
@@ -50,7 +50,7 @@ pub(super) struct State {
     pub(super) aborted: Option<Box<AbortedIndex>>,
     pub(super) checked: CheckedChunks,
     /// The corrupt ranges, sorted by position. They do not overlap.
-    bad: Vec<DamagedRange>,
+    bad: Vec<CorruptSpan>,
     /// The number of bytes known to be durable.
     pub(super) synced: u64,
     /// The number of bytes of disk space allocated for the file.
@@ -73,15 +73,15 @@ pub(super) struct State {
 
 /// A corrupt range of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DamagedRange {
-    pub(in crate::log) from: Point,
-    pub(super) to: Point,
-    pub(super) fault: Fault,
+pub(super) struct CorruptSpan {
+    pub(in crate::log) from: SegmentPoint,
+    pub(super) to: SegmentPoint,
+    pub(super) fault: EntryFault,
 }
 
-impl DamagedRange {
-    pub(super) fn in_file(self, dir: &str, segment: SegmentName) -> Damage {
-        Damage {
+impl CorruptSpan {
+    pub(super) fn in_file(self, dir: &str, segment: SegmentName) -> CorruptRange {
+        CorruptRange {
             segment,
             path: path(dir, segment, LOG),
             position: self.from.pos..self.to.pos,
@@ -94,9 +94,9 @@ impl DamagedRange {
 
 /// The start and end of a scan over entry headers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seek {
-    pub(in crate::log) from: Point,
-    pub(in crate::log) end: Point,
+pub(super) struct ScanRange {
+    pub(in crate::log) from: SegmentPoint,
+    pub(in crate::log) end: SegmentPoint,
 }
 
 impl std::fmt::Debug for Segment {
@@ -137,7 +137,7 @@ impl Segment {
             return Err(error);
         }
 
-        let mut state = State::at(Point::start_of(name));
+        let mut state = State::at(SegmentPoint::start_of(name));
         (state.allocated, state.limit) = (allocate, limit);
         state.index = Some(Index::new(state.end));
         Ok(Self::new(dir, name, file, state))
@@ -151,18 +151,18 @@ impl Segment {
         self.state.lock()
     }
 
-    pub(super) fn damage(&self, bad: DamagedRange) -> Damage {
+    pub(super) fn corrupt_range(&self, bad: CorruptSpan) -> CorruptRange {
         bad.in_file(&self.dir, self.name)
     }
 
     /// Returns the corrupt range to report when the entries between `from` and `to` are missing from the file.
-    pub(super) fn missing(&self, from: Point, to: Point) -> Damage {
-        self.damage(DamagedRange { from, to, fault: Fault::Missing })
+    pub(super) fn missing(&self, from: SegmentPoint, to: SegmentPoint) -> CorruptRange {
+        self.corrupt_range(CorruptSpan { from, to, fault: EntryFault::Missing })
     }
 
     /// Loads the complete index from the index file, or rebuilds it from the entry headers if the file is missing or invalid. Returns newly found corrupt ranges. Blocks.
-    pub(super) fn load_index(&self, disk: &dyn Disk) -> io::Result<Vec<Damage>> {
-        let start = Point::start_of(self.name);
+    pub(super) fn load_index(&self, disk: &dyn Disk) -> io::Result<Vec<CorruptRange>> {
+        let start = SegmentPoint::start_of(self.name);
         let (upto, partial, mended) = {
             let state = self.lock();
             match &state.index {
@@ -179,7 +179,7 @@ impl Segment {
         let mut found = Vec::new();
         let mut walker = self.headers(upto.pos);
         while at.pos < upto.pos {
-            let known = self.lock().bad_at(at.pos);
+            let known = self.lock().corruption_at(at.pos);
             if let Some(bad) = known {
                 index.skip(bad.to);
                 at = bad.to;
@@ -191,30 +191,30 @@ impl Segment {
                     at = next;
                 }
                 Err(fault) => {
-                    found.push(DamagedRange { from: at, to: upto, fault });
+                    found.push(CorruptSpan { from: at, to: upto, fault });
                     index.skip(upto);
                     at = upto;
                 }
             }
         }
         if at != upto {
-            found.push(DamagedRange { from: at, to: upto, fault: Fault::Missing });
+            found.push(CorruptSpan { from: at, to: upto, fault: EntryFault::Missing });
         }
 
         let mut state = self.lock();
         if state.mended != mended {
             return Ok(Vec::new());
         }
-        found.retain(|bad| state.add_bad(*bad));
+        found.retain(|bad| state.add_corruption(*bad));
         // Install the index, unless the segment was truncated or another thread loaded the index in the meantime.
         if partial {
             if let Some(later) = state.index.take_if(|later| later.from() == upto) {
-                state.index = Some(later.behind(index));
+                state.index = Some(later.append_to(index));
             }
         } else if state.index.is_none() && state.end == upto {
             state.index = Some(index);
         }
-        Ok(found.into_iter().map(|bad| self.damage(bad)).collect())
+        Ok(found.into_iter().map(|bad| self.corrupt_range(bad)).collect())
     }
 
     /// Returns the max timestamp of the first batch that has a timestamp, or -1. Blocks only briefly, because that batch is almost always at the start of the file.
@@ -228,7 +228,7 @@ impl Segment {
         }
 
         let mut walker = self.headers(end.pos);
-        let mut at = Point::start_of(self.name);
+        let mut at = SegmentPoint::start_of(self.name);
         for _ in 0..ENTRIES_BEFORE_FIRST_BATCH {
             if at.pos >= end.pos {
                 break;
@@ -270,10 +270,10 @@ impl Segment {
         }
 
         let mut walker = self.headers(end.pos);
-        let mut at = Point::start_of(self.name);
+        let mut at = SegmentPoint::start_of(self.name);
         let mut found = false;
         while at.pos < end.pos && !found {
-            let known = self.lock().bad_at(at.pos);
+            let known = self.lock().corruption_at(at.pos);
             if let Some(bad) = known {
                 at = bad.to;
                 continue;
@@ -351,7 +351,7 @@ impl Segment {
 
 impl State {
     /// Creates the state of a segment whose data ends at `end`. All data counts as durable but not yet verified.
-    pub(in crate::log) fn at(end: Point) -> Self {
+    pub(in crate::log) fn at(end: SegmentPoint) -> Self {
         Self {
             end,
             sealed: false,
@@ -372,7 +372,7 @@ impl State {
     }
 
     /// Makes entries that were just written at the end of the segment visible to readers.
-    pub(super) fn publish(&mut self, entries: &[StampedEntry], mut each: impl FnMut(&StampedEntry, Point, Point)) {
+    pub(super) fn publish(&mut self, entries: &[StampedEntry], mut each: impl FnMut(&StampedEntry, SegmentPoint, SegmentPoint)) {
         let from = self.end;
         let index = self.index.get_or_insert_with(|| Index::new(from));
         for entry in entries {
@@ -386,17 +386,17 @@ impl State {
     }
 
     /// Returns the known corrupt range that contains `pos`.
-    pub(super) fn bad_at(&self, pos: u64) -> Option<DamagedRange> {
+    pub(super) fn corruption_at(&self, pos: u64) -> Option<CorruptSpan> {
         self.bad.iter().copied().find(|bad| bad.from.pos <= pos && pos < bad.to.pos)
     }
 
     /// Returns the first known corrupt range that overlaps `from..to`.
-    pub(super) fn first_bad(&self, from: u64, to: u64) -> Option<DamagedRange> {
+    pub(super) fn first_corruption(&self, from: u64, to: u64) -> Option<CorruptSpan> {
         self.bad.iter().copied().find(|bad| bad.from.pos < to && from < bad.to.pos)
     }
 
     /// Records a corrupt range. Returns `false` if the range was already known.
-    pub(super) fn add_bad(&mut self, bad: DamagedRange) -> bool {
+    pub(super) fn add_corruption(&mut self, bad: CorruptSpan) -> bool {
         let known = self.bad.iter().any(|it| it.from.pos <= bad.from.pos && bad.to.pos <= it.to.pos);
         if !known {
             self.bad.push(bad);
@@ -406,7 +406,7 @@ impl State {
     }
 
     /// Replaces a corrupt range that was narrowed or repaired with the parts that are still corrupt.
-    pub(super) fn replace_bad(&mut self, bad: DamagedRange, by: &[DamagedRange]) {
+    pub(super) fn replace_corruption(&mut self, bad: CorruptSpan, by: &[CorruptSpan]) {
         self.bad.retain(|it| *it != bad);
         self.bad.extend(by);
         self.bad.sort_by_key(|it| it.from);
@@ -417,12 +417,12 @@ impl State {
     }
 
     /// Returns all known corrupt ranges.
-    pub(super) fn all_bad(&self) -> &[DamagedRange] {
+    pub(super) fn corrupt_spans(&self) -> &[CorruptSpan] {
         &self.bad
     }
 
     /// Truncates the visible data at `end` and seals the segment.
-    pub(super) fn truncate(&mut self, end: Point) {
+    pub(super) fn truncate(&mut self, end: SegmentPoint) {
         self.end = end;
         self.sealed = true;
         self.synced = self.synced.min(end.pos);
@@ -439,7 +439,7 @@ impl State {
     }
 
     /// Returns the timestamp of the first batch that has one, if it is known without reading the file.
-    pub(super) fn since(&self) -> Option<Timestamp> {
+    pub(super) fn first_batch_time(&self) -> Option<Timestamp> {
         self.first_timestamp().filter(|first| *first > NO_TIMESTAMP)
     }
 
@@ -466,15 +466,15 @@ impl State {
     }
 
     /// Returns where to start scanning for the entry at `index`, or `None` if the segment index must be loaded first.
-    pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<Seek> {
+    pub(in crate::log) fn seek_index(&self, index: RaftIndex) -> Option<ScanRange> {
         let from = self.index.as_ref()?.seek_index(index)?;
-        Some(Seek { from, end: self.end })
+        Some(ScanRange { from, end: self.end })
     }
 
     /// Returns where to start scanning for the batch that contains `offset`, or `None` if the segment index must be loaded first.
-    pub(super) fn seek_offset(&self, offset: Offset) -> Option<Seek> {
+    pub(super) fn seek_offset(&self, offset: Offset) -> Option<ScanRange> {
         let from = self.index.as_ref()?.seek_offset(offset)?;
-        Some(Seek { from, end: self.end })
+        Some(ScanRange { from, end: self.end })
     }
 }
 

@@ -17,13 +17,13 @@ pub(super) fn rename(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
 pub(crate) fn remove_expired(disk: &dyn Disk, before: Timestamp) -> io::Result<Vec<String>> {
     let (mut directories, mut removed) = (vec![TOPICS.to_owned()], Vec::new());
     while let Some(directory) = directories.pop() {
-        for entry in unless_gone(disk.list(&directory))?.unwrap_or_default() {
+        for entry in ignore_not_found(disk.list(&directory))?.unwrap_or_default() {
             let path = format!("{directory}/{}", entry.name);
             if entry.is_dir {
                 directories.push(path);
             } else if [CUT, DAMAGED, UNLISTED].iter().any(|suffix| path.ends_with(suffix))
-                && unless_gone(disk.modified(&path))?.flatten().is_some_and(|at| at < before)
-                && unless_gone(disk.remove_file(&path))?.is_some()
+                && ignore_not_found(disk.modified(&path))?.flatten().is_some_and(|at| at < before)
+                && ignore_not_found(disk.remove_file(&path))?.is_some()
             {
                 removed.push(path);
             }
@@ -33,7 +33,7 @@ pub(crate) fn remove_expired(disk: &dyn Disk, before: Timestamp) -> io::Result<V
 }
 
 /// Maps `NotFound` to `None`, because a topic may be deleted during the directory walk.
-fn unless_gone<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+fn ignore_not_found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         outcome => outcome.map(Some),

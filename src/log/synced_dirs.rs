@@ -11,11 +11,11 @@ use crate::sync::{Mutex, MutexGuard};
 /// The sync status of the ancestor directories of all logs in a data directory.
 #[derive(Debug, Default)]
 pub(super) struct SyncedDirs {
-    known: Mutex<Known>,
+    known: Mutex<DirSyncState>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct DirSyncState {
     /// The directories synced since this process started. Entries that an earlier process created in them are durable.
     synced: HashSet<String>,
     /// The logs whose directories this process created and whose directory entries may not be durable yet.
@@ -23,12 +23,12 @@ struct Known {
 }
 
 impl SyncedDirs {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, DirSyncState> {
         self.known.lock()
     }
 
     /// Records that a log's directory is about to be created, so its ancestors must be synced.
-    pub(super) fn will_make(&self, id: PartitionId) {
+    pub(super) fn will_create(&self, id: PartitionId) {
         self.known().made.insert(id);
     }
 

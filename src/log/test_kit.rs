@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 
 use super::disk::mem_disk::MemDisk;
-use super::entry::{Body, NewEntry, RaftEntryKind};
+use super::entry::{EntryBody, NewEntry, RaftEntryKind};
 use super::journal::Journal;
-use super::{Checkpoint, Log, LogConfig, OpenAfter, Reading, Recovered};
+use super::{Checkpoint, Log, LogConfig, PreviousShutdown, LogReadOutcome, LogRecoveryReport};
 use crate::ids::{LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term, TopicId};
 use crate::protocol::compression::Compression;
 use crate::protocol::record::{BatchBuilder, NewRecord};
@@ -20,7 +20,7 @@ pub(super) struct Kit {
     pub(super) disk: MemDisk,
     pub(super) journal: Arc<Journal>,
     pub(super) log: Log,
-    pub(super) recovered: Recovered,
+    pub(super) recovered: LogRecoveryReport,
 }
 
 impl Kit {
@@ -34,7 +34,7 @@ impl Kit {
         let journal = Journal::open(Arc::new(disk.clone())).expect("a whole journal");
         let config = LogConfig { segment_bytes, ..LogConfig::default() };
         let (log, recovered) =
-            Log::open(Arc::new(disk.clone()), Arc::clone(&journal), PARTITION, config, OpenAfter { clean })
+            Log::open(Arc::new(disk.clone()), Arc::clone(&journal), PARTITION, config, PreviousShutdown { clean })
                 .expect("the log opens");
         Self { disk, journal, log, recovered }
     }
@@ -61,15 +61,15 @@ impl Kit {
     /// Appends one batch.
     pub(super) fn append(&self, term: u64, batch: Bytes) -> LogId {
         let index = self.log.state().last.map_or(RaftIndex(0), |last| last.index.next());
-        self.append_at(term, index.0, Body::Records(batch))
+        self.append_at(term, index.0, EntryBody::Records(batch))
     }
 
     pub(super) fn append_raft(&self, term: u64, kind: RaftEntryKind, body: &'static [u8]) -> LogId {
         let index = self.log.state().last.map_or(RaftIndex(0), |last| last.index.next());
-        self.append_at(term, index.0, Body::Raft { kind, body: Bytes::from_static(body) })
+        self.append_at(term, index.0, EntryBody::Raft { kind, body: Bytes::from_static(body) })
     }
 
-    pub(super) fn append_at(&self, term: u64, index: u64, body: Body) -> LogId {
+    pub(super) fn append_at(&self, term: u64, index: u64, body: EntryBody) -> LogId {
         let id = LogId { term: Term(term), index: RaftIndex(index) };
         self.log.append(&[NewEntry { id, body }]).expect("the disk works").last
     }
@@ -96,11 +96,11 @@ impl Kit {
     pub(super) fn read(&self, offset: i64, max_bytes: usize, visible_end: i64) -> Result<Bytes, super::ReadError> {
         for _ in 0..100 {
             match self.log.read(Offset(offset), max_bytes, Offset(visible_end))? {
-                Reading::Fetched(fetched) => {
+                LogReadOutcome::Fetched(fetched) => {
                     assert_eq!(fetched.bytes, fetched.slices.iter().map(Bytes::len).sum::<usize>());
                     return Ok(fetched.slices.concat().into());
                 }
-                Reading::NeedsDevice(cold) => drop(self.log.warm(cold)?),
+                LogReadOutcome::NeedsDevice(cold) => drop(self.log.warm(cold)?),
             }
         }
         panic!("the range is still cold after 100 attempts to load it");
@@ -150,7 +150,7 @@ pub(super) fn stamped(batch: &Bytes, base_offset: i64, epoch: i32) -> Vec<u8> {
     bytes
 }
 
-pub(in crate::log) fn entry(term: u64, index: u64, body: Body) -> NewEntry {
+pub(in crate::log) fn entry(term: u64, index: u64, body: EntryBody) -> NewEntry {
     NewEntry { id: LogId { term: Term(term), index: RaftIndex(index) }, body }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::entry::{Body, RaftEntryKind};
+use super::entry::{EntryBody, RaftEntryKind};
 use super::test_kit::{Kit, PARTITION, batch, entry, timed_batch};
 use super::*;
 use crate::ids::{Offset, RaftIndex, Timestamp};
@@ -68,7 +68,7 @@ fn a_segment_ends_where_a_batch_is_too_far_behind_the_first() {
     let batches = [5000, 5500, 4000, 6000, 6001, 6500, 7001, 7002];
     let entries: Vec<_> = (1..)
         .zip(batches)
-        .map(|(index, time)| entry(1, index, Body::Records(timed_batch(index, 1, 10, time))))
+        .map(|(index, time)| entry(1, index, EntryBody::Records(timed_batch(index, 1, 10, time))))
         .collect();
     kit.log.append(&entries).expect("the disk works");
     assert_eq!(firsts(&kit), [0, 4, 7]);

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use super::append::SLACK_BYTES;
 use super::checkpoint::FlushedPoint;
 use super::disk::Disk;
-use super::entry::Point;
+use super::entry::SegmentPoint;
 use super::error::LogError;
 use super::name::SegmentName;
 use super::partition_log::Log;
@@ -21,7 +21,7 @@ use crate::sync::Mutex;
 
 /// The amount of data that [`Log::delete_before`] removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Deleted {
+pub struct DeletedSegments {
     /// The number of segments removed.
     pub segments: usize,
     /// The number of data bytes removed.
@@ -88,7 +88,7 @@ impl Log {
         shared.activate(&segment);
         shared.files_created_synced = shared.files_created;
         shared.epochs.truncate_from(from);
-        shared.recent.cut(from);
+        shared.recent.truncate_from(from);
         shared.flushed = shared.flushed.min(shared.last);
         shared.truncations += 1;
         shared.durable = None;
@@ -163,12 +163,12 @@ impl Log {
     }
 
     /// Removes the oldest segments that are fully purged and entirely below `log_start`. The active segment is never removed. The files are deleted later, once the journal has recorded the purge.
-    pub fn delete_before(&self, log_start: Offset) -> Deleted {
+    pub fn delete_before(&self, log_start: Offset) -> DeletedSegments {
         let _writer = self.writer();
         let removed = {
             let mut guard = self.shared_mut();
             let shared = &mut *guard;
-            let Some(purged) = shared.purged else { return Deleted::default() };
+            let Some(purged) = shared.purged else { return DeletedSegments::default() };
             let gone = |segment: &Arc<Segment>| {
                 let state = segment.lock();
                 state.sealed && state.end.offset <= log_start && state.end.index <= purged.index.next()
@@ -190,7 +190,7 @@ impl Log {
         };
 
         let bytes = removed.iter().map(|segment| segment.lock().end.pos).sum();
-        let deleted = Deleted { segments: removed.len(), bytes };
+        let deleted = DeletedSegments { segments: removed.len(), bytes };
         self.remove_later(removed);
         deleted
     }
@@ -216,10 +216,10 @@ impl Log {
         self.journal.sync(Box::new(move |synced| match synced {
             Ok(()) => {
                 let from = Arc::clone(&disk);
-                background.later(&disk, move || match remove_all(from.as_ref(), &dir, &segments, has_new_names) {
+                background.schedule(&disk, move || match remove_all(from.as_ref(), &dir, &segments, has_new_names) {
                     Ok(()) => {}
-                    Err(NotRemoved::Yet) => put_back(&doomed, segments),
-                    Err(NotRemoved::Unsynced) => failed.store(true, Ordering::Release),
+                    Err(RemovalError::Yet) => put_back(&doomed, segments),
+                    Err(RemovalError::Unsynced) => failed.store(true, Ordering::Release),
                 });
             }
             // The disk is too full for the journal to record that the files are obsolete, so retry later.
@@ -235,11 +235,11 @@ impl Log {
     }
 
     /// Returns the start position of the entry at `index`, which must be in `segment`.
-    fn find_index(&self, segment: &Arc<Segment>, index: RaftIndex) -> Result<Point, LogError> {
+    fn find_index(&self, segment: &Arc<Segment>, index: RaftIndex) -> Result<SegmentPoint, LogError> {
         let (mut at, end) = self.seek_index(segment, index)?;
         let mut walker = segment.headers(end.pos);
         while at.index < index && at.pos < end.pos {
-            let known = segment.lock().bad_at(at.pos);
+            let known = segment.lock().corruption_at(at.pos);
             at = match known {
                 Some(bad) => bad.to,
                 None => match walker.header(at)? {
@@ -260,7 +260,7 @@ fn put_back(doomed: &Mutex<Vec<Arc<Segment>>>, mut segments: Vec<Arc<Segment>>) 
 }
 
 /// The reason why deleting segment files failed.
-enum NotRemoved {
+enum RemovalError {
     /// Some files still exist. The deletion can be retried later.
     Yet,
     /// A directory sync failed, so it is unknown which files exist on disk.
@@ -268,13 +268,13 @@ enum NotRemoved {
 }
 
 /// Deletes segment files, oldest first, so that a power failure can only leave the start of the log missing.
-fn remove_all(disk: &dyn Disk, dir: &str, segments: &[Arc<Segment>], has_new_names: bool) -> Result<(), NotRemoved> {
+fn remove_all(disk: &dyn Disk, dir: &str, segments: &[Arc<Segment>], has_new_names: bool) -> Result<(), RemovalError> {
     // The WAL stops tracking a removed segment immediately. If a power failure restores that segment without its tail, recovery must be able to find the next file, so sync new directory entries first.
     if has_new_names {
-        disk.sync_dir(dir).map_err(|_| NotRemoved::Unsynced)?;
+        disk.sync_dir(dir).map_err(|_| RemovalError::Unsynced)?;
     }
     for segment in segments {
-        segment.remove(disk).map_err(|_| NotRemoved::Yet)?;
+        segment.remove(disk).map_err(|_| RemovalError::Yet)?;
     }
-    disk.sync_dir(dir).map_err(|_| NotRemoved::Unsynced)
+    disk.sync_dir(dir).map_err(|_| RemovalError::Unsynced)
 }

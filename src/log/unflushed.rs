@@ -8,7 +8,7 @@ use crate::ids::RaftIndex;
 pub const SMALL_FLUSH_BYTES: u64 = 32 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct Unflushed {
+pub(super) struct UnflushedBuffer {
     /// Whether appended bytes are copied at all.
     pub(super) is_kept: bool,
     pub(super) flaws: Flaws,
@@ -17,7 +17,7 @@ pub(super) struct Unflushed {
     bytes: Vec<u8>,
 }
 
-impl Unflushed {
+impl UnflushedBuffer {
     /// Copies newly appended entries. If the copy would grow too large, it is discarded and restarts after these entries.
     pub(super) fn push(&mut self, entries: &[StampedEntry]) {
         let bytes: u64 = entries.iter().map(StampedEntry::size).sum();

@@ -2,10 +2,10 @@
 
 use super::state_codec::{Reader, StateError, Writer};
 use crate::ids::{Offset, Timestamp};
-use crate::log::cleaned::{Cleaning, Dirty};
+use crate::log::cleaned::{CompactionTarget, DirtyStats};
 
 /// The maximum number of compaction completion times to keep. When a time is dropped, its tombstones age from the next later time instead.
-const TIMES_MAX: usize = 32;
+const COMPLETION_TIMES_MAX: usize = 32;
 const MILLION: u32 = 1_000_000;
 
 /// A topic's compaction settings.
@@ -38,7 +38,7 @@ impl CompactionConfig {
 
 /// Returns the dirty ratio, `cleanable / (cleanable + cleaned)` bytes, in millionths and rounded up.
 #[must_use]
-pub fn dirty_ratio(dirty: &Dirty, cleaned_bytes: u64) -> u32 {
+pub fn dirty_ratio(dirty: &DirtyStats, cleaned_bytes: u64) -> u32 {
     let (part, all) =
         (u128::from(dirty.cleanable_bytes), u128::from(dirty.cleanable_bytes) + u128::from(cleaned_bytes));
     u32::try_from((part * u128::from(MILLION)).div_ceil(all.max(1))).expect("at most a million")
@@ -47,7 +47,7 @@ pub fn dirty_ratio(dirty: &Dirty, cleaned_bytes: u64) -> u32 {
 /// The replicated compaction state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompactionState {
-    cleaning: Cleaning,
+    cleaning: CompactionTarget,
     /// The offsets up to which all replicas have compacted, in ascending order, each with the time at which a leader observed that progress.
     cleaned: Vec<(Offset, Timestamp)>,
 }
@@ -55,7 +55,7 @@ pub struct CompactionState {
 impl CompactionState {
     /// Returns the most recently scheduled compaction pass, which subsumes all earlier passes.
     #[must_use]
-    pub const fn cleaning(&self) -> Cleaning {
+    pub const fn cleaning(&self) -> CompactionTarget {
         self.cleaning
     }
 
@@ -75,27 +75,27 @@ impl CompactionState {
         old.map_or(Offset(0), |(upto, _)| *upto).min(Offset(last_stable.0 - 1)).max(self.cleaning.horizon)
     }
 
-    pub(super) fn clean(&mut self, next: Cleaning) {
-        let Cleaning { upto, horizon, high_watermark } = &mut self.cleaning;
+    pub(super) fn schedule_pass(&mut self, next: CompactionTarget) {
+        let CompactionTarget { upto, horizon, high_watermark } = &mut self.cleaning;
         (*upto, *horizon) = (next.upto.max(*upto), next.horizon.max(*horizon));
         *high_watermark = next.high_watermark.max(*high_watermark);
         let passed = self.cleaned.partition_point(|(upto, _)| upto <= horizon);
         self.cleaned.drain(..passed.saturating_sub(1));
     }
 
-    pub(super) fn note_cleaned(&mut self, upto: Offset, at: Timestamp) {
+    pub(super) fn record_completed_pass(&mut self, upto: Offset, at: Timestamp) {
         if self.cleaned().is_none_or(|(known, _)| known < upto) {
             self.cleaned.push((upto, at));
         }
-        if self.cleaned.len() > TIMES_MAX {
+        if self.cleaned.len() > COMPLETION_TIMES_MAX {
             // Drop the entry whose neighbors are closest in time. The remaining entries stay evenly spaced and the oldest is kept, so no tombstone's removal is postponed indefinitely.
             let span = |at: &usize| self.cleaned[at + 1].1.0.saturating_sub(self.cleaned[at - 1].1.0);
-            self.cleaned.remove((1..TIMES_MAX).min_by_key(span).unwrap_or(1));
+            self.cleaned.remove((1..COMPLETION_TIMES_MAX).min_by_key(span).unwrap_or(1));
         }
     }
 
     pub(super) fn write(&self, out: &mut Writer) {
-        write_cleaning(self.cleaning, out);
+        write_compaction_pass(self.cleaning, out);
         out.count(self.cleaned.len());
         for (upto, at) in &self.cleaned {
             out.i64(upto.0);
@@ -104,25 +104,25 @@ impl CompactionState {
     }
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
-        let cleaning = read_cleaning(from)?;
+        let cleaning = read_compaction_pass(from)?;
         let cleaned =
-            (0..from.count(16, "compaction times")?).map(|_| read_cleaned(from)).collect::<Result<_, _>>()?;
+            (0..from.count(16, "compaction times")?).map(|_| read_completed_pass(from)).collect::<Result<_, _>>()?;
         Ok(Self { cleaning, cleaned })
     }
 }
 
-pub(super) fn write_cleaning(cleaning: Cleaning, out: &mut Writer) {
+pub(super) fn write_compaction_pass(cleaning: CompactionTarget, out: &mut Writer) {
     [cleaning.horizon, cleaning.upto, cleaning.high_watermark].into_iter().for_each(|offset| out.i64(offset.0));
 }
 
-pub(super) fn read_cleaning(from: &mut Reader<'_>) -> Result<Cleaning, StateError> {
+pub(super) fn read_compaction_pass(from: &mut Reader<'_>) -> Result<CompactionTarget, StateError> {
     let [horizon, upto, high_watermark] =
         [from.i64("horizon")?, from.i64("compaction end offset")?, from.i64("high watermark")?].map(Offset);
     let fits = [Offset(0), horizon, upto, high_watermark].is_sorted();
-    fits.then_some(Cleaning { upto, horizon, high_watermark }).ok_or(StateError::Invalid("compaction pass"))
+    fits.then_some(CompactionTarget { upto, horizon, high_watermark }).ok_or(StateError::Invalid("compaction pass"))
 }
 
-pub(super) fn read_cleaned(from: &mut Reader<'_>) -> Result<(Offset, Timestamp), StateError> {
+pub(super) fn read_completed_pass(from: &mut Reader<'_>) -> Result<(Offset, Timestamp), StateError> {
     Ok((Offset(from.i64("cleaned end")?), Timestamp(from.i64("compaction time")?)))
 }
 

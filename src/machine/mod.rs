@@ -25,10 +25,10 @@ use crate::ids::{LogId, Offset};
 use crate::protocol::batch::BatchHeader;
 use crate::sync::order;
 use state_codec::StateError;
-use transaction_state::TransactionMarks;
+use transaction_state::TransactionOffsets;
 
 /// The replicated state machine of one Raft group.
-pub trait Machine: Send + 'static {
+pub trait StateMachine: Send + 'static {
     /// The lock-order rank of the lock that guards this state machine.
     type Lock: order::Rank;
 
@@ -36,7 +36,7 @@ pub trait Machine: Send + 'static {
     ///
     /// # Errors
     /// Returns an error only if the entry is corrupt or was written by a newer release. The state is then unchanged and the replica must stop, because skipping the entry would make it diverge from the other replicas.
-    fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError>;
+    fn apply(&mut self, entry: CommittedEntry<'_>) -> Result<(), MachineError>;
 
     /// Returns whether the state machine needs the contents of record batches. If so, `apply` receives whole batches instead of only their headers.
     fn reads_records(&self) -> bool {
@@ -49,8 +49,8 @@ pub trait Machine: Send + 'static {
     }
 
     /// Returns the transaction offsets that `read_committed` fetches depend on.
-    fn transaction_marks(&self) -> TransactionMarks {
-        TransactionMarks::default()
+    fn transaction_marks(&self) -> TransactionOffsets {
+        TransactionOffsets::default()
     }
 
     /// Returns the approximate size of [`Machine::snapshot`] if it is large, and 0 otherwise. The next snapshot is deferred until the log has grown by this many bytes.
@@ -72,7 +72,7 @@ pub trait Machine: Send + 'static {
 
 /// A committed log entry that is passed to a state machine.
 #[derive(Clone, Copy, Debug)]
-pub struct Committed<'a> {
+pub struct CommittedEntry<'a> {
     /// The entry's term and index.
     pub id: LogId,
     /// The entry's contents.

@@ -4,14 +4,14 @@
 
 use bytes::Bytes;
 
-use super::compaction::{CompactionState, read_cleaned, read_cleaning, write_cleaning};
+use super::compaction::{CompactionState, read_completed_pass, read_compaction_pass, write_compaction_pass};
 use super::last_values::LastValues;
-use super::producer_state::{Expired, ProducerState};
+use super::producer_state::{ExpiredProducer, ProducerState};
 use super::state_codec::{Reader, StateError, Writer};
-use super::transaction_state::{TransactionMarks, TransactionState};
-use super::{Committed, Machine, MachineError, Payload};
+use super::transaction_state::{TransactionOffsets, TransactionState};
+use super::{CommittedEntry, StateMachine, MachineError, Payload};
 use crate::ids::{Offset, ProducerId, Timestamp};
-use crate::log::cleaned::Cleaning;
+use crate::log::cleaned::CompactionTarget;
 use crate::protocol::marker::Marker;
 use crate::protocol::record::read_records;
 use crate::sync::order;
@@ -46,9 +46,9 @@ pub enum Command {
     /// Advances the log start offset, which deletes the records below it. The offset must not exceed the high watermark. An offset below the current log start offset has no effect.
     LogStart(Offset),
     /// Removes the state of idle producers.
-    ExpireProducers(Vec<Expired>),
+    ExpireProducers(Vec<ExpiredProducer>),
     /// Makes every replica run a compaction pass on its log.
-    Clean(Cleaning),
+    Clean(CompactionTarget),
     /// Records that all replicas had compacted up to the given offset at the given time.
     Cleaned(Offset, Timestamp),
 }
@@ -65,7 +65,7 @@ impl Command {
             }
             Self::Clean(cleaning) => {
                 let mut out = Writer::tagged(CLEAN);
-                write_cleaning(*cleaning, &mut out);
+                write_compaction_pass(*cleaning, &mut out);
                 out.finish()
             }
             Self::Cleaned(upto, at) => {
@@ -77,7 +77,7 @@ impl Command {
             Self::ExpireProducers(expired) => {
                 let mut out = Writer::tagged(EXPIRE_PRODUCERS);
                 out.count(expired.len());
-                for Expired { producer, last } in expired {
+                for ExpiredProducer { producer, last } in expired {
                     out.i64(producer.0);
                     out.i64(last.0);
                 }
@@ -102,12 +102,12 @@ impl Command {
                 let mut expired = Vec::with_capacity(count);
                 for _ in 0..count {
                     let producer = ProducerId(from.i64("producer id")?);
-                    expired.push(Expired { producer, last: Offset(from.i64("last offset")?) });
+                    expired.push(ExpiredProducer { producer, last: Offset(from.i64("last offset")?) });
                 }
                 Self::ExpireProducers(expired)
             }
-            CLEAN => Self::Clean(read_cleaning(&mut from)?),
-            CLEANED => read_cleaned(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
+            CLEAN => Self::Clean(read_compaction_pass(&mut from)?),
+            CLEANED => read_completed_pass(&mut from).map(|(upto, at)| Self::Cleaned(upto, at))?,
             tag => return Err(StateError::Newer { what: "partition command", number: tag.into() }),
         };
         from.end()?;
@@ -117,7 +117,7 @@ impl Command {
 
 /// The state machine of a topic partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PartitionMachine {
+pub struct PartitionState {
     log_start: Offset,
     producers: ProducerState,
     /// The transaction state, which is always empty in a coordinator partition.
@@ -127,7 +127,7 @@ pub struct PartitionMachine {
     values: Option<Box<LastValues>>,
 }
 
-impl PartitionMachine {
+impl PartitionState {
     /// Creates the state machine for a coordinator partition, which keeps the latest value of each key.
     #[must_use]
     pub fn coordinator() -> Self {
@@ -179,10 +179,10 @@ impl PartitionMachine {
         }
     }
 
-    fn expire(&mut self, Expired { producer, last }: Expired) {
+    fn expire(&mut self, ExpiredProducer { producer, last }: ExpiredProducer) {
         if self.idle_since(producer) == Some(last) {
             self.transactions.forget(producer);
-            let sequences = self.producers.last_batch(producer).map(|last| Expired { producer, last });
+            let sequences = self.producers.last_batch(producer).map(|last| ExpiredProducer { producer, last });
             self.producers.expire(sequences.as_slice());
         }
     }
@@ -193,14 +193,14 @@ impl PartitionMachine {
     }
 }
 
-impl Machine for PartitionMachine {
+impl StateMachine for PartitionState {
     type Lock = order::Partition;
 
-    fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError> {
+    fn apply(&mut self, entry: CommittedEntry<'_>) -> Result<(), MachineError> {
         match entry.payload {
             Payload::Records { header, batch } => {
                 if let Some(values) = &mut self.values {
-                    fold(values, batch.ok_or(MachineError::Records)?)?;
+                    apply_records(values, batch.ok_or(MachineError::Records)?)?;
                 } else if header.is_control() {
                     let marker = batch.and_then(Marker::decode).ok_or(MachineError::Control)?;
                     self.transactions.apply(header, Some(marker));
@@ -212,8 +212,8 @@ impl Machine for PartitionMachine {
             Payload::Command(bytes) => match Command::decode(bytes).map_err(MachineError::Command)? {
                 Command::LogStart(offset) => self.log_start = self.log_start.max(offset),
                 Command::ExpireProducers(expired) => expired.into_iter().for_each(|it| self.expire(it)),
-                Command::Clean(cleaning) => self.compaction.clean(cleaning),
-                Command::Cleaned(upto, at) => self.compaction.note_cleaned(upto, at),
+                Command::Clean(cleaning) => self.compaction.schedule_pass(cleaning),
+                Command::Cleaned(upto, at) => self.compaction.record_completed_pass(upto, at),
             },
             Payload::Blank => {}
         }
@@ -228,7 +228,7 @@ impl Machine for PartitionMachine {
         self.log_start
     }
 
-    fn transaction_marks(&self) -> TransactionMarks {
+    fn transaction_marks(&self) -> TransactionOffsets {
         self.transactions.marks()
     }
 
@@ -290,7 +290,7 @@ impl Machine for PartitionMachine {
 }
 
 /// Applies a batch of coordinator records to `values`. Applies nothing if any record cannot be decoded.
-fn fold(values: &mut LastValues, batch: &Bytes) -> Result<(), MachineError> {
+fn apply_records(values: &mut LastValues, batch: &Bytes) -> Result<(), MachineError> {
     let unreadable = |error: &dyn std::fmt::Display| MachineError::Unreadable(error.to_string());
     let records = read_records(batch, UNPACKED_BYTES_MAX).map_err(|error| unreadable(&error))?;
     let records: Vec<_> = records.collect::<Result<_, _>>().map_err(|error| unreadable(&error))?;

@@ -55,7 +55,7 @@ impl Producer {
 
 /// The result of validating a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum BatchDecision {
     /// The batch is valid and should be appended.
     Append,
     /// The batch is already in the log. Respond with its original offset once `depends_on` is applied.
@@ -68,7 +68,7 @@ pub enum Verdict {
     /// The batch is invalid. Reject it once `depends_on` is applied, because the rejection is based on that entry.
     Refuse {
         /// The reason for the rejection.
-        why: Refusal,
+        why: ProducerError,
         /// The uncommitted entry that the rejection is based on, or `None` if it is based only on committed state.
         depends_on: Option<LogId>,
     },
@@ -76,7 +76,7 @@ pub enum Verdict {
 
 /// The reason that an idempotent producer's batch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ProducerError {
     /// The batch does not continue the producer's sequence (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
     #[error(
         "Out of order sequence number for producer {producer}: {got} (incoming seq. number), {last} (current end sequence number)"
@@ -133,7 +133,7 @@ pub struct ProducerState {
 
 /// Identifies an idle producer to expire. The expiration is skipped if the producer has written again since `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredProducer {
     /// The producer ID.
     pub producer: ProducerId,
     /// The base offset of the producer's last batch at the time that it was found to be idle.
@@ -166,9 +166,9 @@ impl ProducerState {
 
     /// Validates a client's batch against the committed state and the proposed but uncommitted batches in `overlay`. A batch without a producer ID is always accepted.
     #[must_use]
-    pub fn decide(&self, overlay: &PendingBatches, header: &BatchHeader) -> Verdict {
+    pub fn decide(&self, overlay: &PendingBatches, header: &BatchHeader) -> BatchDecision {
         if !header.has_producer() {
-            return Verdict::Append;
+            return BatchDecision::Append;
         }
         let id = ProducerId(header.producer_id);
         let epoch = ProducerEpoch(header.producer_epoch);
@@ -180,17 +180,17 @@ impl ProducerState {
             (Some(pending), _) => (pending.epoch, pending.batch, Some(pending.id)),
             (None, Some(producer)) => (producer.epoch, *producer.last(), None),
             // The producer is new or has expired. Kafka accepts any sequence number in this case.
-            (None, None) => return Verdict::Append,
+            (None, None) => return BatchDecision::Append,
         };
 
-        let refuse = |why| Verdict::Refuse { why, depends_on };
+        let refuse = |why| BatchDecision::Refuse { why, depends_on };
         if epoch < known_epoch {
-            return refuse(Refusal::OldEpoch { producer: id, got: epoch, known: known_epoch });
+            return refuse(ProducerError::OldEpoch { producer: id, got: epoch, known: known_epoch });
         }
         if epoch > known_epoch {
             return match header.base_sequence {
-                0 => Verdict::Append,
-                got => refuse(Refusal::NewEpochNotAtZero { producer: id, epoch, got }),
+                0 => BatchDecision::Append,
+                got => refuse(ProducerError::NewEpochNotAtZero { producer: id, epoch, got }),
             };
         }
 
@@ -198,9 +198,9 @@ impl ProducerState {
             return duplicate;
         }
         if last.precedes(header) {
-            Verdict::Append
+            BatchDecision::Append
         } else {
-            refuse(Refusal::OutOfOrder { producer: id, got: header.base_sequence, last: last.last_sequence })
+            refuse(ProducerError::OutOfOrder { producer: id, got: header.base_sequence, last: last.last_sequence })
         }
     }
 
@@ -226,8 +226,8 @@ impl ProducerState {
     }
 
     /// Removes the given idle producers, skipping any that have written since they were found to be idle.
-    pub fn expire(&mut self, expired: &[Expired]) {
-        for Expired { producer, last } in expired {
+    pub fn expire(&mut self, expired: &[ExpiredProducer]) {
+        for ExpiredProducer { producer, last } in expired {
             if self.producers.get(producer).is_some_and(|known| known.last().base_offset == *last) {
                 self.producers.remove(producer);
             }
@@ -304,10 +304,10 @@ impl ProducerState {
 /// Finds the batch in the same epoch that `header` duplicates. Searches newest first, because sequence numbers wrap around.
 fn find_duplicate(
     committed: Option<&Producer>,
-    pending: Option<&VecDeque<Pending>>,
+    pending: Option<&VecDeque<PendingBatch>>,
     epoch: ProducerEpoch,
     header: &BatchHeader,
-) -> Option<Verdict> {
+) -> Option<BatchDecision> {
     let in_pending = pending.into_iter().flatten().rev().filter(|pending| pending.epoch == epoch);
     let in_committed =
         committed.filter(|producer| producer.epoch == epoch).map(|producer| producer.batches.iter().rev());
@@ -315,12 +315,12 @@ fn find_duplicate(
         .map(|pending| (pending.batch, Some(pending.id)))
         .chain(in_committed.into_iter().flatten().map(|batch| (*batch, None)))
         .find(|(batch, _)| batch.same_sequences(header))
-        .map(|(batch, depends_on)| Verdict::Duplicate { base_offset: batch.base_offset, depends_on })
+        .map(|(batch, depends_on)| BatchDecision::Duplicate { base_offset: batch.base_offset, depends_on })
 }
 
 /// A proposed batch and its predicted position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Pending {
+struct PendingBatch {
     id: LogId,
     epoch: ProducerEpoch,
     batch: Batch,
@@ -333,7 +333,7 @@ struct Pending {
 /// Invariant: log positions are strictly increasing, both overall and per producer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PendingBatches {
-    producers: BTreeMap<ProducerId, VecDeque<Pending>>,
+    producers: BTreeMap<ProducerId, VecDeque<PendingBatch>>,
     /// The Raft index and producer ID of each batch, in log order.
     order: VecDeque<(RaftIndex, ProducerId)>,
 }
@@ -353,7 +353,7 @@ impl PendingBatches {
         }
         self.order.push_back((id.index, producer));
         let batch = Batch::of(header, base_offset);
-        let pending = Pending { id, epoch: ProducerEpoch(header.producer_epoch), batch };
+        let pending = PendingBatch { id, epoch: ProducerEpoch(header.producer_epoch), batch };
         self.producers.entry(producer).or_default().push_back(pending);
     }
 
@@ -391,22 +391,22 @@ impl PendingBatches {
 ///
 /// A new leader starts with an empty tracker, which restarts every producer's idle time. Clock skew between brokers therefore cannot expire a producer early.
 #[derive(Clone, Debug, Default)]
-pub struct ExpiryWatch {
+pub struct IdleProducerTracker {
     /// The offset of each producer's last batch, and the time at which that offset was first observed.
     seen: BTreeMap<ProducerId, (Offset, Duration)>,
 }
 
-impl ExpiryWatch {
+impl IdleProducerTracker {
     /// Returns up to `limit` producers that have not written for at least `idle`, so that the caller can propose their expiration.
     ///
     /// `last_batches` must list all producers. An idle producer is returned again by later calls until it has been expired.
-    pub fn look(
+    pub fn find_idle(
         &mut self,
         last_batches: impl IntoIterator<Item = (ProducerId, Offset)>,
         now: Duration,
         idle: Duration,
         limit: usize,
-    ) -> Vec<Expired> {
+    ) -> Vec<ExpiredProducer> {
         let mut seen = BTreeMap::new();
         let mut expired = Vec::new();
         for (producer, last) in last_batches {
@@ -416,7 +416,7 @@ impl ExpiryWatch {
             };
             seen.insert(producer, (last, since));
             if now.saturating_sub(since) >= idle && expired.len() < limit {
-                expired.push(Expired { producer, last });
+                expired.push(ExpiredProducer { producer, last });
             }
         }
         self.seen = seen;

@@ -34,13 +34,13 @@ fn state(batches: &[BatchHeader]) -> ProducerState {
     state
 }
 
-fn decide(state: &ProducerState, header: &BatchHeader) -> Verdict {
+fn decide(state: &ProducerState, header: &BatchHeader) -> BatchDecision {
     state.decide(&PendingBatches::default(), header)
 }
 
-fn refused(verdict: Verdict) -> Refusal {
+fn rejected(verdict: BatchDecision) -> ProducerError {
     match verdict {
-        Verdict::Refuse { why, .. } => why,
+        BatchDecision::Refuse { why, .. } => why,
         other => panic!("expected a rejection, got {other:?}"),
     }
 }
@@ -48,16 +48,16 @@ fn refused(verdict: Verdict) -> Refusal {
 #[test]
 fn batches_follow_one_another() {
     let state = state(&[at(header(1, 0, 0, 10), 100)]);
-    assert_eq!(decide(&state, &header(1, 0, 10, 3)), Verdict::Append);
-    let gap = Refusal::OutOfOrder { producer: ProducerId(1), got: 11, last: 9 };
-    assert_eq!(refused(decide(&state, &header(1, 0, 11, 3))), gap);
-    assert!(matches!(refused(decide(&state, &header(1, 0, 5, 3))), Refusal::OutOfOrder { .. }));
+    assert_eq!(decide(&state, &header(1, 0, 10, 3)), BatchDecision::Append);
+    let gap = ProducerError::OutOfOrder { producer: ProducerId(1), got: 11, last: 9 };
+    assert_eq!(rejected(decide(&state, &header(1, 0, 11, 3))), gap);
+    assert!(matches!(rejected(decide(&state, &header(1, 0, 5, 3))), ProducerError::OutOfOrder { .. }));
 }
 
 #[test]
 fn a_batch_without_a_producer_is_always_appended() {
     let none = BatchHeader { producer_id: -1, producer_epoch: -1, base_sequence: -1, ..header(0, 0, 0, 1) };
-    assert_eq!(decide(&state(&[none]), &none), Verdict::Append);
+    assert_eq!(decide(&state(&[none]), &none), BatchDecision::Append);
     assert!(state(&[none]).is_empty());
 }
 
@@ -66,45 +66,45 @@ fn an_exact_duplicate_of_the_last_five_gets_its_first_offset() {
     let batches: Vec<_> = (0..6).map(|i| at(header(1, 0, i * 10, 10), i64::from(i) * 1000)).collect();
     let state = state(&batches);
     for batch in &batches[1..] {
-        let expected = Verdict::Duplicate { base_offset: Offset(batch.base_offset), depends_on: None };
+        let expected = BatchDecision::Duplicate { base_offset: Offset(batch.base_offset), depends_on: None };
         assert_eq!(decide(&state, &at(*batch, 0)), expected);
     }
     // The oldest of the six batches is no longer tracked, and a partial overlap does not count as a duplicate.
-    assert!(matches!(refused(decide(&state, &batches[0])), Refusal::OutOfOrder { .. }));
-    assert!(matches!(refused(decide(&state, &header(1, 0, 50, 5))), Refusal::OutOfOrder { .. }));
+    assert!(matches!(rejected(decide(&state, &batches[0])), ProducerError::OutOfOrder { .. }));
+    assert!(matches!(rejected(decide(&state, &header(1, 0, 50, 5))), ProducerError::OutOfOrder { .. }));
 }
 
 #[test]
 fn epochs_fence() {
     let state = state(&[header(1, 5, 0, 10)]);
-    let old = Refusal::OldEpoch { producer: ProducerId(1), got: ProducerEpoch(4), known: ProducerEpoch(5) };
-    assert_eq!(refused(decide(&state, &header(1, 4, 10, 1))), old);
-    assert_eq!(refused(decide(&state, &header(1, 4, 0, 10))), old);
-    assert_eq!(decide(&state, &header(1, 6, 0, 1)), Verdict::Append);
-    assert!(matches!(refused(decide(&state, &header(1, 6, 10, 1))), Refusal::NewEpochNotAtZero { got: 10, .. }));
+    let old = ProducerError::OldEpoch { producer: ProducerId(1), got: ProducerEpoch(4), known: ProducerEpoch(5) };
+    assert_eq!(rejected(decide(&state, &header(1, 4, 10, 1))), old);
+    assert_eq!(rejected(decide(&state, &header(1, 4, 0, 10))), old);
+    assert_eq!(decide(&state, &header(1, 6, 0, 1)), BatchDecision::Append);
+    assert!(matches!(rejected(decide(&state, &header(1, 6, 10, 1))), ProducerError::NewEpochNotAtZero { got: 10, .. }));
 }
 
 #[test]
 fn a_new_epoch_starts_anew() {
     let state = state(&[at(header(1, 0, 0, 10), 0), at(header(1, 1, 0, 10), 10)]);
-    let expected = Verdict::Duplicate { base_offset: Offset(10), depends_on: None };
+    let expected = BatchDecision::Duplicate { base_offset: Offset(10), depends_on: None };
     assert_eq!(decide(&state, &header(1, 1, 0, 10)), expected);
-    assert_eq!(decide(&state, &header(1, 1, 10, 1)), Verdict::Append);
+    assert_eq!(decide(&state, &header(1, 1, 10, 1)), BatchDecision::Append);
 }
 
 #[test]
 fn an_unknown_producer_may_start_anywhere() {
-    assert_eq!(decide(&ProducerState::default(), &header(1, 3, 77, 1)), Verdict::Append);
+    assert_eq!(decide(&ProducerState::default(), &header(1, 3, 77, 1)), BatchDecision::Append);
 }
 
 #[test]
 fn sequences_wrap_to_zero() {
     let state = state(&[header(1, 0, i32::MAX - 1, 2)]);
-    assert_eq!(decide(&state, &header(1, 0, 0, 5)), Verdict::Append);
+    assert_eq!(decide(&state, &header(1, 0, 0, 5)), BatchDecision::Append);
     let around = state_after(&state, header(1, 0, 0, 5));
-    assert_eq!(decide(&around, &header(1, 0, 5, 1)), Verdict::Append);
+    assert_eq!(decide(&around, &header(1, 0, 5, 1)), BatchDecision::Append);
     let across = self::state(&[header(1, 0, i32::MAX - 1, 4)]);
-    assert_eq!(decide(&across, &header(1, 0, 2, 1)), Verdict::Append);
+    assert_eq!(decide(&across, &header(1, 0, 2, 1)), BatchDecision::Append);
 }
 
 fn state_after(state: &ProducerState, header: BatchHeader) -> ProducerState {
@@ -120,13 +120,13 @@ fn undecided_batches_count_and_answers_name_the_entry_they_rest_on() {
     overlay.note(id(7), Offset(10), &header(1, 0, 10, 10));
     overlay.note(id(9), Offset(20), &header(1, 0, 20, 10));
 
-    assert_eq!(state.decide(&overlay, &header(1, 0, 30, 1)), Verdict::Append);
-    let pending = Verdict::Duplicate { base_offset: Offset(10), depends_on: Some(id(7)) };
+    assert_eq!(state.decide(&overlay, &header(1, 0, 30, 1)), BatchDecision::Append);
+    let pending = BatchDecision::Duplicate { base_offset: Offset(10), depends_on: Some(id(7)) };
     assert_eq!(state.decide(&overlay, &header(1, 0, 10, 10)), pending);
-    let committed = Verdict::Duplicate { base_offset: Offset(0), depends_on: None };
+    let committed = BatchDecision::Duplicate { base_offset: Offset(0), depends_on: None };
     assert_eq!(state.decide(&overlay, &header(1, 0, 0, 10)), committed);
-    let why = Refusal::OutOfOrder { producer: ProducerId(1), got: 40, last: 29 };
-    assert_eq!(state.decide(&overlay, &header(1, 0, 40, 1)), Verdict::Refuse { why, depends_on: Some(id(9)) });
+    let why = ProducerError::OutOfOrder { producer: ProducerId(1), got: 40, last: 29 };
+    assert_eq!(state.decide(&overlay, &header(1, 0, 40, 1)), BatchDecision::Refuse { why, depends_on: Some(id(9)) });
 }
 
 #[test]
@@ -136,10 +136,10 @@ fn an_undecided_epoch_fences_too() {
     overlay.note(id(3), Offset(10), &header(1, 1, 0, 10));
     let verdict = state.decide(&overlay, &header(1, 0, 10, 1));
     assert!(
-        matches!(verdict, Verdict::Refuse { why: Refusal::OldEpoch { .. }, depends_on: Some(entry) } if entry == id(3))
+        matches!(verdict, BatchDecision::Refuse { why: ProducerError::OldEpoch { .. }, depends_on: Some(entry) } if entry == id(3))
     );
     // As in Kafka, a duplicate from the fenced epoch is also rejected.
-    assert!(matches!(refused(state.decide(&overlay, &header(1, 0, 0, 10))), Refusal::OldEpoch { .. }));
+    assert!(matches!(rejected(state.decide(&overlay, &header(1, 0, 0, 10))), ProducerError::OldEpoch { .. }));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_poisoned_overlay_forgets_everything() {
     let mut overlay = PendingBatches::default();
     overlay.note(id(3), Offset(10), &header(1, 0, 10, 10));
     overlay.clear();
-    assert_eq!(state.decide(&overlay, &header(1, 0, 10, 10)), Verdict::Append);
+    assert_eq!(state.decide(&overlay, &header(1, 0, 10, 10)), BatchDecision::Append);
     overlay.note(id(3), Offset(10), &header(1, 0, 10, 10));
 }
 
@@ -168,17 +168,17 @@ fn a_poisoned_overlay_forgets_everything() {
 fn only_a_producer_that_stayed_idle_expires() {
     let mut state = state(&[at(header(1, 0, 0, 1), 10), at(header(2, 0, 0, 1), 11)]);
     let (hour, day) = (Duration::from_secs(3600), Duration::from_secs(24 * 3600));
-    let mut watch = ExpiryWatch::default();
-    assert_eq!(watch.look(state.last_batches(), hour, day, 10), []);
+    let mut watch = IdleProducerTracker::default();
+    assert_eq!(watch.find_idle(state.last_batches(), hour, day, 10), []);
     state.apply(&at(header(2, 0, 1, 1), 12));
-    assert_eq!(watch.look(state.last_batches(), hour * 2, day, 10), []);
-    let expired = watch.look(state.last_batches(), hour + day, day, 10);
-    assert_eq!(expired, [Expired { producer: ProducerId(1), last: Offset(10) }]);
+    assert_eq!(watch.find_idle(state.last_batches(), hour * 2, day, 10), []);
+    let expired = watch.find_idle(state.last_batches(), hour + day, day, 10);
+    assert_eq!(expired, [ExpiredProducer { producer: ProducerId(1), last: Offset(10) }]);
     // The producer writes again before the expiration command is applied.
     state.apply(&at(header(1, 0, 1, 1), 13));
     state.expire(&expired);
     assert_eq!(state.len(), 2);
-    state.expire(&[Expired { producer: ProducerId(1), last: Offset(13) }]);
+    state.expire(&[ExpiredProducer { producer: ProducerId(1), last: Offset(13) }]);
     assert_eq!(state.last_batches().collect::<Vec<_>>(), [(ProducerId(2), Offset(12))]);
 }
 
@@ -197,17 +197,17 @@ proptest! {
         let mut log: Vec<BatchHeader> = Vec::new();
         for (index, batch) in (0..).zip(&batches) {
             match state.decide(&overlay, batch) {
-                Verdict::Append => {
+                BatchDecision::Append => {
                     let batch = at(*batch, i64::try_from(log.len()).unwrap() * 100);
                     overlay.note(id(index), Offset(batch.base_offset), &batch);
                     undecided.push_back((index, batch));
                     log.push(batch);
                 }
-                Verdict::Duplicate { base_offset, .. } => {
+                BatchDecision::Duplicate { base_offset, .. } => {
                     let original = log.iter().find(|known| known.base_offset == base_offset.0).unwrap();
                     prop_assert_eq!(at(*original, 0), at(*batch, 0));
                 }
-                Verdict::Refuse { .. } => {}
+                BatchDecision::Refuse { .. } => {}
             }
             while undecided.len() > lag {
                 let (index, batch) = undecided.pop_front().unwrap();

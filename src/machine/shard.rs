@@ -116,7 +116,7 @@ impl<A> Default for Effects<A> {
 
 impl<A> Effects<A> {
     /// Marks `name` as changed, so that its record is written at the end of the round. `bytes` estimates the size of that record.
-    pub(super) fn changes(&mut self, name: &Text, bytes: impl FnOnce() -> usize) {
+    pub(super) fn mark_changed(&mut self, name: &Text, bytes: impl FnOnce() -> usize) {
         if !self.changed.contains(name) {
             self.changed.insert(name.clone());
             let bytes = bytes();
@@ -153,7 +153,7 @@ impl<A> Effects<A> {
     }
 
     /// Queues a response to `ticket`, to be sent once all records added so far are committed.
-    pub fn answer(&mut self, ticket: Ticket, answer: impl Into<A>) {
+    pub fn respond(&mut self, ticket: Ticket, answer: impl Into<A>) {
         self.answers.push((ticket, answer.into()));
     }
 }

@@ -25,7 +25,7 @@ pub const VALUE_BYTES_MAX: usize = 32_767;
 
 /// The type of a config's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ConfigType {
     /// `true` or `false`.
     Boolean,
     /// A string.
@@ -40,7 +40,7 @@ pub enum Kind {
     List,
 }
 
-impl Kind {
+impl ConfigType {
     /// Returns the type's code in `DescribeConfigs` responses.
     #[must_use]
     pub const fn code(self) -> i8 {
@@ -97,7 +97,7 @@ pub struct Definition {
     /// Whether the broker config also has `default` as its default. If not, the broker config has no default and the topic config's default applies.
     pub broker_default: bool,
     /// The value type.
-    pub kind: Kind,
+    pub kind: ConfigType,
     /// The default value, as a string.
     pub default: &'static str,
     /// The constraint on accepted values.
@@ -108,7 +108,7 @@ pub struct Definition {
 
 /// A config validation error (`INVALID_CONFIG`). The messages match Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub enum InvalidConfig {
     /// There is no such topic config.
     #[error("Unknown topic config name: {0}")]
     UnknownName(String),
@@ -160,22 +160,22 @@ impl Definition {
     ///
     /// # Errors
     /// Returns the reason that the value is invalid.
-    pub fn check(&self, value: &str) -> Result<(), Invalid> {
+    pub fn check(&self, value: &str) -> Result<(), InvalidConfig> {
         if value.len() > VALUE_BYTES_MAX {
-            return Err(Invalid::TooLong);
+            return Err(InvalidConfig::TooLong);
         }
         let value = value.trim();
         match self.kind {
-            Kind::Boolean if value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false") => Ok(()),
-            Kind::Boolean => Err(self.must(value, "Expected value to be either true or false")),
-            Kind::Int => self.check_number(value, value.parse::<i32>().ok().map(i64::from)),
-            Kind::Long => self.check_number(value, value.parse::<i64>().ok()),
-            Kind::Double => self.check_ratio(value),
-            Kind::String => match self.valid {
+            ConfigType::Boolean if value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false") => Ok(()),
+            ConfigType::Boolean => Err(self.invalid_value(value, "Expected value to be either true or false")),
+            ConfigType::Int => self.check_number(value, value.parse::<i32>().ok().map(i64::from)),
+            ConfigType::Long => self.check_number(value, value.parse::<i64>().ok()),
+            ConfigType::Double => self.check_ratio(value),
+            ConfigType::String => match self.valid {
                 Validator::OneOf(names) => self.check_one_of(value, names),
                 _ => Ok(()),
             },
-            Kind::List => self.check_list(value),
+            ConfigType::List => self.check_list(value),
         }
     }
 
@@ -183,7 +183,7 @@ impl Definition {
     ///
     /// # Errors
     /// Returns the reason that the value is invalid.
-    pub fn check_new(&self, value: &str) -> Result<(), Invalid> {
+    pub fn check_new(&self, value: &str) -> Result<(), InvalidConfig> {
         self.check(value)?;
         let is_size = self.broker_name == Some(MESSAGE_BYTES);
         let is_larger = |size: i64| size > i64::from(BATCH_BYTES_MAX);
@@ -191,12 +191,12 @@ impl Definition {
             let must = format!(
                 "Value must be no more than {BATCH_BYTES_MAX}, as brokers cannot send each other larger batches"
             );
-            return Err(self.must(value.trim(), must));
+            return Err(self.invalid_value(value.trim(), must));
         }
 
         // A retention time of 0 is valid on a topic. As a broker default it would empty all topics, and Kafka rejects it too.
         if self.name == RETENTION_MS && value.trim().parse::<i64>() == Ok(0) {
-            return Err(self.must(value.trim(), "Value must be at least 1, or -1 for no limit"));
+            return Err(self.invalid_value(value.trim(), "Value must be at least 1, or -1 for no limit"));
         }
         Ok(())
     }
@@ -204,51 +204,51 @@ impl Definition {
     /// Returns whether the config is a list, which supports the APPEND and SUBTRACT operations.
     #[must_use]
     pub fn is_list(&self) -> bool {
-        self.kind == Kind::List
+        self.kind == ConfigType::List
     }
 
-    fn must(&self, value: &str, must: impl Into<String>) -> Invalid {
-        Invalid::Value { name: self.name, value: escape_invisible(value), must: must.into() }
+    fn invalid_value(&self, value: &str, must: impl Into<String>) -> InvalidConfig {
+        InvalidConfig::Value { name: self.name, value: escape_invisible(value), must: must.into() }
     }
 
-    fn not_a_number(&self, value: &str) -> Invalid {
-        Invalid::NotANumber { name: self.name, value: escape_invisible(value), kind: self.kind.name() }
+    fn not_a_number(&self, value: &str) -> InvalidConfig {
+        InvalidConfig::NotANumber { name: self.name, value: escape_invisible(value), kind: self.kind.name() }
     }
 
-    fn check_number(&self, value: &str, number: Option<i64>) -> Result<(), Invalid> {
+    fn check_number(&self, value: &str, number: Option<i64>) -> Result<(), InvalidConfig> {
         let number = number.ok_or_else(|| self.not_a_number(value))?;
         match self.valid {
             Validator::AtLeast(least) | Validator::Between(least, _) if number < least => {
-                Err(self.must(value, format!("Value must be at least {least}")))
+                Err(self.invalid_value(value, format!("Value must be at least {least}")))
             }
             Validator::Between(_, most) if number > most => {
-                Err(self.must(value, format!("Value must be no more than {most}")))
+                Err(self.invalid_value(value, format!("Value must be no more than {most}")))
             }
             Validator::GzipLevel if number != -1 && !(1..=9).contains(&number) => {
-                Err(self.must(value, "Value must be between 1 and 9 or equal to -1"))
+                Err(self.invalid_value(value, "Value must be between 1 and 9 or equal to -1"))
             }
             _ => Ok(()),
         }
     }
 
-    fn check_ratio(&self, value: &str) -> Result<(), Invalid> {
+    fn check_ratio(&self, value: &str) -> Result<(), InvalidConfig> {
         let number: f64 = value.parse().map_err(|_| self.not_a_number(value))?;
         // A range check also rejects NaN, for which every comparison is false.
         if (0.0..=1.0).contains(&number) {
             return Ok(());
         }
         let must = if number > 1.0 { "Value must be no more than 1" } else { "Value must be at least 0" };
-        Err(self.must(&format!("{number:?}"), must))
+        Err(self.invalid_value(&format!("{number:?}"), must))
     }
 
-    fn check_one_of(&self, value: &str, names: &[&str]) -> Result<(), Invalid> {
+    fn check_one_of(&self, value: &str, names: &[&str]) -> Result<(), InvalidConfig> {
         if names.contains(&value) {
             return Ok(());
         }
-        Err(self.must(value, format!("String must be one of: {}", names.join(", "))))
+        Err(self.invalid_value(value, format!("String must be one of: {}", names.join(", "))))
     }
 
-    fn check_list(&self, value: &str) -> Result<(), Invalid> {
+    fn check_list(&self, value: &str) -> Result<(), InvalidConfig> {
         match self.valid {
             Validator::Throttled if value.trim() != "*" && !parts(value).all(is_partition_and_broker) => {
                 let must = format!(
@@ -256,10 +256,10 @@ impl Definition {
                      [partitionId]:[brokerId],[partitionId]:[brokerId],...",
                     self.name
                 );
-                Err(self.must(&format!("[{}]", parts(value).collect::<Vec<_>>().join(", ")), must))
+                Err(self.invalid_value(&format!("[{}]", parts(value).collect::<Vec<_>>().join(", ")), must))
             }
             Validator::ListOf(names) => parts(value).try_for_each(|part| match part {
-                "" => Err(Invalid::EmptyPart(self.name)),
+                "" => Err(InvalidConfig::EmptyPart(self.name)),
                 part => self.check_one_of(part, names),
             }),
             _ => Ok(()),
@@ -301,9 +301,9 @@ pub fn find_by_broker_name(name: &str) -> Option<&'static Definition> {
 ///
 /// # Errors
 /// Returns the first validation error, in config name order.
-pub fn check_topic(values: &Values) -> Result<(), Invalid> {
+pub fn check_topic(values: &Values) -> Result<(), InvalidConfig> {
     for (name, value) in values {
-        find(name).ok_or_else(|| Invalid::UnknownName(escape_invisible(name)))?.check(value)?;
+        find(name).ok_or_else(|| InvalidConfig::UnknownName(escape_invisible(name)))?.check(value)?;
     }
 
     let number = |name: &str| {
@@ -313,10 +313,10 @@ pub fn check_topic(values: &Values) -> Result<(), Invalid> {
     };
     let (min, max) = (number("min.compaction.lag.ms"), number("max.compaction.lag.ms"));
     if min > max {
-        return Err(Invalid::CompactionLag { min, max });
+        return Err(InvalidConfig::CompactionLag { min, max });
     }
     if values.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
-        return Err(Invalid::Tiered);
+        return Err(InvalidConfig::Tiered);
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ fn values(pairs: &[(&str, &str)]) -> Values {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-fn refused(name: &str, value: &str) -> String {
+fn error_for(name: &str, value: &str) -> String {
     check_topic(&values(&[(name, value)])).unwrap_err().to_string()
 }
 
@@ -87,7 +87,7 @@ fn refusals_read_as_kafkas() {
         ),
     ];
     for (name, value, message) in expected {
-        assert_eq!(refused(name, value), message);
+        assert_eq!(error_for(name, value), message);
     }
 }
 
@@ -125,7 +125,7 @@ fn the_least_compaction_lag_is_not_above_the_most() {
 
 #[test]
 fn a_long_value_is_refused() {
-    assert_eq!(check_topic(&values(&[("cleanup.policy", &"x".repeat(VALUE_BYTES_MAX + 1))])), Err(Invalid::TooLong));
+    assert_eq!(check_topic(&values(&[("cleanup.policy", &"x".repeat(VALUE_BYTES_MAX + 1))])), Err(InvalidConfig::TooLong));
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn every_config_is_read_with_blanks_around_it_or_refused_with_its_value() {
             (format!("{clean}\u{200b}"), format!("{clean}\\u{{200b}}")),
             (format!("{clean}\u{a0}{clean}"), format!("{clean}\\u{{a0}}{clean}")),
         ] {
-            let refused = refused(name, &typed);
+            let refused = error_for(name, &typed);
             assert!(refused.contains(name) && refused.contains(&told), "{name}={typed:?}: {refused}");
         }
     }
@@ -245,7 +245,7 @@ fn zero_and_minus_one_are_values_where_they_are_in_kafka() {
         ("segment.jitter.ms", true, false),
         ("segment.ms", false, false),
     ];
-    let is_number = |definition: &&Definition| matches!(definition.kind, Kind::Int | Kind::Long | Kind::Double);
+    let is_number = |definition: &&Definition| matches!(definition.kind, ConfigType::Int | ConfigType::Long | ConfigType::Double);
     let is_value = |definition: &Definition, value: &str| definition.check(value).is_ok();
     let found = DEFINITIONS.iter().filter(is_number).map(|it| (it.name, is_value(it, "0"), is_value(it, "-1")));
     assert_eq!(found.collect::<Vec<_>>(), expected);

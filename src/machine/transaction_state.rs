@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use super::producer_state::Refusal;
+use super::producer_state::ProducerError;
 use super::state_codec::{Reader, StateError, Writer};
 use crate::ids::{Offset, ProducerEpoch, ProducerId, ProducerIdentity, Timestamp, TransactionNumber};
-use crate::log::Aborted;
+use crate::log::AbortedTxn;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::marker::Marker;
 
@@ -17,7 +17,7 @@ const ABORTED_KEPT: usize = 16;
 
 /// The transaction offsets of a partition that `read_committed` fetches depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TransactionMarks {
+pub struct TransactionOffsets {
     /// The first offset of the oldest open transaction.
     pub first_open: Option<Offset>,
     /// The offset of the most recent abort marker.
@@ -89,10 +89,10 @@ impl TransactionalProducer {
     ///
     /// # Errors
     /// Returns the reason that the batch is rejected.
-    pub fn check(&self, header: &BatchHeader, admission: Admission) -> Result<(), Refusal> {
+    pub fn check(&self, header: &BatchHeader, admission: Admission) -> Result<(), ProducerError> {
         let (producer, epoch) = (ProducerId(header.producer_id), ProducerEpoch(header.producer_epoch));
         if epoch < self.epoch {
-            return Err(Refusal::OldEpoch { producer, got: epoch, known: self.epoch });
+            return Err(ProducerError::OldEpoch { producer, got: epoch, known: self.epoch });
         }
 
         let has_ended = match admission {
@@ -100,14 +100,14 @@ impl TransactionalProducer {
             Admission::Unverified | Admission::Verified { .. }
                 if self.open.is_some() && (epoch > self.epoch || !header.is_transactional()) =>
             {
-                return Err(Refusal::InTransaction { producer });
+                return Err(ProducerError::InTransaction { producer });
             }
             Admission::Unverified => false,
             Admission::Verified { last_marker, .. } => self.last_marker_offset() > last_marker,
             Admission::Marker(marker) => marker.number.is_some_and(|number| self.has_ended(epoch, number)),
             Admission::ForcedAbort(_, last) => self.last_offset != last,
         };
-        if has_ended { Err(Refusal::TransactionEnded { producer }) } else { Ok(()) }
+        if has_ended { Err(ProducerError::TransactionEnded { producer }) } else { Ok(()) }
     }
 
     /// Returns the producer's state after a transactional batch or marker is appended at `offset`.
@@ -133,7 +133,7 @@ pub struct TransactionState {
     /// The first offsets of the open transactions.
     open: BTreeSet<Offset>,
     /// The most recent aborted transactions, oldest first.
-    aborted: VecDeque<Aborted>,
+    aborted: VecDeque<AbortedTxn>,
     /// `aborted` contains every aborted transaction whose marker is at or after this offset.
     aborted_from: Offset,
 }
@@ -158,13 +158,13 @@ impl TransactionState {
 
     /// Returns the first offset of the oldest open transaction and the offset of the last abort marker.
     #[must_use]
-    pub fn marks(&self) -> TransactionMarks {
-        TransactionMarks { first_open: self.open.first().copied(), last_abort: self.aborted.back().map(|it| it.marker) }
+    pub fn marks(&self) -> TransactionOffsets {
+        TransactionOffsets { first_open: self.open.first().copied(), last_abort: self.aborted.back().map(|it| it.marker) }
     }
 
     /// Returns the aborted transactions that overlap `range`, or `None` if the in-memory list may be incomplete and the caller must search the log.
     #[must_use]
-    pub fn aborted(&self, range: &Range<Offset>) -> Option<Vec<Aborted>> {
+    pub fn aborted(&self, range: &Range<Offset>) -> Option<Vec<AbortedTxn>> {
         (range.start >= self.aborted_from)
             .then(|| self.aborted.iter().filter(|it| it.overlaps(range)).copied().collect())
     }
@@ -179,7 +179,7 @@ impl TransactionState {
             }
             (Some(first), Some(marker)) => {
                 self.open.remove(&first);
-                self.aborted.extend((!marker.commits).then_some(Aborted { marker: offset, producer: id, first }));
+                self.aborted.extend((!marker.commits).then_some(AbortedTxn { marker: offset, producer: id, first }));
             }
             (Some(_), None) | (None, Some(_)) => {}
         }
@@ -262,7 +262,7 @@ impl TransactionState {
 
         state.aborted_from = Offset(from.i64("start of aborted transactions")?);
         for _ in 0..from.count(24, "aborted transactions")? {
-            state.aborted.push_back(Aborted {
+            state.aborted.push_back(AbortedTxn {
                 marker: Offset(from.i64("marker's offset")?),
                 producer: ProducerId(from.i64("producer id")?),
                 first: Offset(from.i64("first offset")?),

@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 /// The replication lag of another broker in the partitions that this broker leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lag {
+pub struct ReplicationLag {
     /// The number of partitions in which the follower lacks entries that the leader had at the last check.
     pub partitions: u64,
     /// The follower's largest lag in any partition, in log entries.
@@ -22,7 +22,7 @@ pub struct Lag {
 
 /// A snapshot of the cluster metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterFigures {
+pub struct ClusterStats {
     /// The number of brokers in the cluster.
     pub brokers: u64,
     /// The number of reachable brokers, including this one.
@@ -48,7 +48,7 @@ pub struct ClusterFigures {
     /// The number of locally led partitions that are being reassigned to replace a lost replica.
     pub rebuilding: u64,
     /// The replication lag of each other broker, by broker id.
-    pub lag: BTreeMap<i32, Lag>,
+    pub lag: BTreeMap<i32, ReplicationLag>,
     /// The number of times the failure detector suspected another broker.
     pub suspicions: u64,
     /// The number of partition elections that this broker has started.
@@ -56,16 +56,16 @@ pub struct ClusterFigures {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Cluster(Mutex<ClusterFigures>);
+pub(super) struct ClusterCollector(Mutex<ClusterStats>);
 
-impl Cluster {
-    pub(super) fn show(&self, figures: ClusterFigures) {
+impl ClusterCollector {
+    pub(super) fn show(&self, figures: ClusterStats) {
         *self.0.lock() = figures;
     }
 }
 
-type Single = (&'static str, &'static str, fn(&ClusterFigures) -> u64);
-const GAUGES: [Single; 11] = [
+type ScalarMetric = (&'static str, &'static str, fn(&ClusterStats) -> u64);
+const GAUGES: [ScalarMetric; 11] = [
     ("cluster_brokers", "Brokers that belong to the cluster", |it| it.brokers),
     ("cluster_brokers_heard", "Reachable brokers, including this one", |it| it.brokers_heard),
     ("cluster_controller", "1 if this broker is the controller leader", |it| u64::from(it.is_controller)),
@@ -82,12 +82,12 @@ const GAUGES: [Single; 11] = [
     ("partitions_moving", "Partitions led by this broker that are being reassigned", |it| it.moving),
     ("partitions_rebuilding", "Partitions led by this broker that are rebuilding a lost replica", |it| it.rebuilding),
 ];
-const COUNTERS: [Single; 2] = [
+const COUNTERS: [ScalarMetric; 2] = [
     ("cluster_suspicions", "Times this broker suspected another broker of being down", |it| it.suspicions),
     ("cluster_elections", "Partition elections started by this broker", |it| it.elections),
 ];
-type Column = (&'static str, &'static str, fn(&Lag) -> u64);
-const COLUMNS: [Column; 2] = [
+type PerBrokerMetric = (&'static str, &'static str, fn(&ReplicationLag) -> u64);
+const PER_BROKER_METRICS: [PerBrokerMetric; 2] = [
     ("replication_behind_partitions", "Partitions led by this broker in which a follower lags", |it| it.partitions),
     (
         "replication_lag_max_entries",
@@ -96,7 +96,7 @@ const COLUMNS: [Column; 2] = [
     ),
 ];
 
-impl Collector for Cluster {
+impl Collector for ClusterCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let figures = self.0.lock();
         let gauge = |value: u64| ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
@@ -114,7 +114,7 @@ impl Collector for Cluster {
             gauge((*is_heard).into()).encode(peers.encode_family(&[("broker", broker.to_string())])?)?;
         }
 
-        for (name, help, of) in COLUMNS {
+        for (name, help, of) in PER_BROKER_METRICS {
             let mut column = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (broker, lag) in &figures.lag {
                 gauge(of(lag)).encode(column.encode_family(&[("broker", broker.to_string())])?)?;

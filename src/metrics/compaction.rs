@@ -9,7 +9,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 /// The compaction statistics of one replica, or the aggregate of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CompactionFigures {
+pub struct CompactionStats {
     /// The number of bytes that have not been compacted yet.
     pub dirty_bytes: u64,
     /// The highest dirty ratio, in millionths.
@@ -20,7 +20,7 @@ pub struct CompactionFigures {
     pub blocked: u32,
 }
 
-impl CompactionFigures {
+impl CompactionStats {
     /// Merges two sets of statistics, summing the counts and keeping the larger ratio and age.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
@@ -78,7 +78,7 @@ impl CompactionMetrics {
     }
 
     /// Updates the exported compaction gauges.
-    pub fn show(&self, figures: CompactionFigures) {
+    pub fn show(&self, figures: CompactionStats) {
         self.dirty.set(i64::try_from(figures.dirty_bytes).unwrap_or(i64::MAX));
         self.dirty_ratio.set(f64::from(figures.dirty_ratio) / 1e6);
         self.oldest_dirty.set(figures.oldest_dirty.as_secs_f64());

@@ -28,7 +28,7 @@ pub struct GroupPosition {
 
 /// A snapshot of the metrics of the groups that this broker coordinates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GroupFigures {
+pub struct GroupStats {
     /// The number of groups in each state.
     pub states: BTreeMap<String, u64>,
     /// The total number of members in all groups.
@@ -40,10 +40,10 @@ pub struct GroupFigures {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Groups(Mutex<GroupFigures>);
+pub(super) struct GroupCollector(Mutex<GroupStats>);
 
-impl Groups {
-    pub(super) fn show(&self, figures: GroupFigures) {
+impl GroupCollector {
+    pub(super) fn show(&self, figures: GroupStats) {
         *self.0.lock() = figures;
     }
 }
@@ -51,8 +51,8 @@ impl Groups {
 const RECORDS: &str = "records";
 
 /// The definition of a metric exported per (group, topic) pair: its name, help text, unit and accessor.
-type Column = (&'static str, &'static str, Option<&'static str>, fn(&GroupPosition) -> u64);
-const COLUMNS: [Column; 4] = [
+type PerTopicMetric = (&'static str, &'static str, Option<&'static str>, fn(&GroupPosition) -> u64);
+const PER_TOPIC_METRICS: [PerTopicMetric; 4] = [
     ("group_lag", "Lag of a group in a topic, excluding deleted records", Some(RECORDS), |it| it.lag),
     ("group_lag_max", "Largest lag of a group in any partition of a topic", Some(RECORDS), |it| it.lag_max),
     ("group_committed", "Sum of the offsets that a group has committed in a topic", Some(RECORDS), |it| it.committed),
@@ -61,7 +61,7 @@ const COLUMNS: [Column; 4] = [
     }),
 ];
 
-impl Collector for Groups {
+impl Collector for GroupCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let figures = self.0.lock();
         let gauge = |value: u64| ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
@@ -77,7 +77,7 @@ impl Collector for Groups {
             "Group and topic pairs omitted from the metrics because there are too many or the group name is too long";
         single("group_topics_left_out", what, figures.left_out)?;
 
-        for (name, help, unit, of) in COLUMNS {
+        for (name, help, unit, of) in PER_TOPIC_METRICS {
             let unit = unit.map(|unit| Unit::Other(unit.to_owned()));
             let mut column = encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
             for ((group, topic), position) in &figures.positions {

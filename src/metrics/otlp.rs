@@ -6,13 +6,13 @@ mod messages;
 
 use prost::Message as _;
 
-use super::resources::Origin;
+use super::resources::MetricsOrigin;
 use crate::ids::Timestamp;
 use messages::{CUMULATIVE, Gauge, Histogram, HistogramDataPoint, KeyValue, Metric, NumberDataPoint, Sum};
 
 /// The start time and sample time of each data point, in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy)]
-struct Span {
+struct TimeRange {
     start: u64,
     now: u64,
 }
@@ -21,10 +21,10 @@ struct Span {
 ///
 /// # Errors
 /// Fails on the first line that is not in the format written by `Metrics::encode`.
-pub fn request(text: &str, origin: &Origin, now: Timestamp) -> Result<Vec<u8>, String> {
+pub fn request(text: &str, origin: &MetricsOrigin, now: Timestamp) -> Result<Vec<u8>, String> {
     let nanos = |time: Timestamp| u64::try_from(time.0).unwrap_or(0).saturating_mul(1_000_000);
     // Clamp the start time to `now`, in case the clock was set back.
-    let span = Span { start: nanos(origin.started.min(now)), now: nanos(now) };
+    let span = TimeRange { start: nanos(origin.started.min(now)), now: nanos(now) };
     let mut metrics = Vec::new();
     for line in text.split('\n') {
         read_line(&mut metrics, line, span).ok_or_else(|| format!("cannot parse the metric line: {line}"))?;
@@ -56,7 +56,7 @@ fn has_points(metric: &Metric) -> bool {
         || metric.histogram.as_ref().is_some_and(|histogram| !histogram.data_points.is_empty())
 }
 
-fn read_line(metrics: &mut Vec<Metric>, line: &str, span: Span) -> Option<()> {
+fn read_line(metrics: &mut Vec<Metric>, line: &str, span: TimeRange) -> Option<()> {
     if matches!(line, "" | "# EOF") {
         return Some(());
     }
@@ -85,7 +85,7 @@ fn read_line(metrics: &mut Vec<Metric>, line: &str, span: Span) -> Option<()> {
     Some(())
 }
 
-fn add_sample(metric: &mut Metric, line: &str, span: Span) -> Option<()> {
+fn add_sample(metric: &mut Metric, line: &str, span: TimeRange) -> Option<()> {
     let (name, rest) = line.split_at(line.find(['{', ' '])?);
     let (attributes, value) = labels(rest)?;
     if let Some(histogram) = &mut metric.histogram {
@@ -102,7 +102,7 @@ fn add_sample(metric: &mut Metric, line: &str, span: Span) -> Option<()> {
 }
 
 /// Adds one sample line to a histogram. The lines of a data point are consecutive: the sum, the count, and then the buckets in ascending order.
-fn add_to_histogram(to: &mut Histogram, part: &str, attributes: Vec<KeyValue>, value: &str, span: Span) -> Option<()> {
+fn add_to_histogram(to: &mut Histogram, part: &str, attributes: Vec<KeyValue>, value: &str, span: TimeRange) -> Option<()> {
     if part == "_sum" {
         let (start_time_unix_nano, time_unix_nano, sum) = (span.start, span.now, Some(value.parse().ok()?));
         to.data_points.push(HistogramDataPoint {

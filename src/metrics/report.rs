@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::groups::GroupFigures;
+use super::groups::GroupStats;
 use crate::sync::Mutex;
 
 /// How long a sample is kept, in milliseconds.
@@ -24,7 +24,7 @@ const GROUPS_MAX: usize = 2000;
 /// A broker's version, start time and recent activity.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Report {
+pub struct BrokerReport {
     /// The Ottla version that the broker runs.
     pub version: String,
     /// The broker's wall-clock time when it created the report, in milliseconds since the Unix epoch.
@@ -81,7 +81,7 @@ pub struct LagSample {
 
 /// The cumulative counters from which [`Rates`] are computed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Totals {
+pub(super) struct CounterTotals {
     pub(super) produced_bytes: u64,
     pub(super) fetched_bytes: u64,
     pub(super) requests: u64,
@@ -89,12 +89,12 @@ pub(super) struct Totals {
 
 /// The ring buffers that hold the last hour of samples.
 #[derive(Debug, Default)]
-pub struct History(Mutex<Rings>);
+pub struct History(Mutex<HistoryBuffers>);
 
 #[derive(Debug, Default)]
-struct Rings {
+struct HistoryBuffers {
     started_ms: i64,
-    last: Option<Totals>,
+    last: Option<CounterTotals>,
     rates: VecDeque<Rates>,
     slow: VecDeque<SlowRequest>,
     lags: BTreeMap<String, VecDeque<LagSample>>,
@@ -119,11 +119,11 @@ impl History {
     }
 
     /// Records a rate sample from the current counter values. `seconds` is the time since the previous sample.
-    pub(super) fn note_totals(&self, now_ms: i64, seconds: f64, totals: Totals) {
+    pub(super) fn record_totals(&self, now_ms: i64, seconds: f64, totals: CounterTotals) {
         let mut rings = self.0.lock();
         let Some(last) = rings.last.replace(totals).filter(|_| seconds > 0.0) else { return };
         let rate =
-            |of: fn(&Totals) -> u64| (of(&totals).saturating_sub(of(&last)) as f64 / seconds * 10.0).round() / 10.0;
+            |of: fn(&CounterTotals) -> u64| (of(&totals).saturating_sub(of(&last)) as f64 / seconds * 10.0).round() / 10.0;
         let (produced_bytes, fetched_bytes) = (rate(|it| it.produced_bytes), rate(|it| it.fetched_bytes));
         let rates = Rates { time_ms: now_ms, produced_bytes, fetched_bytes, requests: rate(|it| it.requests) };
         rings.rates.retain(|sample| is_recent(sample.time_ms, now_ms));
@@ -131,7 +131,7 @@ impl History {
     }
 
     /// Records a sample of each group's lag.
-    pub fn note_lags(&self, now_ms: i64, figures: &GroupFigures) {
+    pub fn note_lags(&self, now_ms: i64, figures: &GroupStats) {
         let mut sums: BTreeMap<&str, LagSample> = BTreeMap::new();
         for ((group, _), position) in &figures.positions {
             let sum = sums.entry(group).or_insert(LagSample { time_ms: now_ms, lag: 0, partitions: 0 });
@@ -160,9 +160,9 @@ impl History {
 
     /// Returns the broker's report, which contains all of the history except for consumer lag.
     #[must_use]
-    pub fn report(&self, now_ms: i64) -> Report {
+    pub fn report(&self, now_ms: i64) -> BrokerReport {
         let rings = self.0.lock();
-        Report {
+        BrokerReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             time_ms: now_ms,
             started_ms: rings.started_ms,
@@ -183,26 +183,26 @@ mod tests {
     use super::*;
     use crate::metrics::GroupPosition;
 
-    fn totals(count: u64) -> Totals {
-        Totals { produced_bytes: 100 * count, fetched_bytes: 10 * count, requests: count }
+    fn totals(count: u64) -> CounterTotals {
+        CounterTotals { produced_bytes: 100 * count, fetched_bytes: 10 * count, requests: count }
     }
 
-    fn figures(groups: impl Iterator<Item = String>) -> GroupFigures {
+    fn figures(groups: impl Iterator<Item = String>) -> GroupStats {
         let position = GroupPosition { partitions: 2, lag: 5, ..Default::default() };
         let pairs = groups.flat_map(|group| ["a", "b"].map(|topic| ((group.clone(), topic.to_owned()), position)));
-        GroupFigures { positions: pairs.collect(), ..Default::default() }
+        GroupStats { positions: pairs.collect(), ..Default::default() }
     }
 
     #[test]
     fn rates_are_differences_of_counters_and_go_after_an_hour() {
         let history = History::default();
         for step in 0..1000_u32 {
-            history.note_totals(i64::from(step) * 10_000, 10.0, totals(u64::from(step) * 5));
+            history.record_totals(i64::from(step) * 10_000, 10.0, totals(u64::from(step) * 5));
         }
         let rates = history.report(9_990_000).rates;
         assert_eq!(rates.len(), 361);
         assert_eq!(rates[360], Rates { time_ms: 9_990_000, produced_bytes: 50.0, fetched_bytes: 5.0, requests: 0.5 });
-        history.note_totals(5_000_000, 10.0, totals(5000));
+        history.record_totals(5_000_000, 10.0, totals(5000));
         assert_eq!(history.report(5_000_000).rates.len(), 1, "the clock was set back");
     }
 
@@ -216,7 +216,7 @@ mod tests {
         }
         assert_eq!(history.lag("stays").len(), 10);
         assert_eq!(history.lag("9-0"), [LagSample { time_ms: 9, lag: 10, partitions: 4 }]);
-        history.note_lags(KEPT_MS + 10, &GroupFigures::default());
+        history.note_lags(KEPT_MS + 10, &GroupStats::default());
         assert!(history.0.lock().lags.is_empty());
     }
 

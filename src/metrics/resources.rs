@@ -16,7 +16,7 @@ use crate::sync::Mutex;
 
 /// The identity of the broker that the metrics describe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Origin {
+pub struct MetricsOrigin {
     /// The broker id.
     pub broker: BrokerId,
     /// The cluster id.
@@ -29,7 +29,7 @@ pub struct Origin {
 
 /// A snapshot of the data disk metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DiskFigures {
+pub struct DiskStats {
     /// The total size of the file system, in bytes.
     pub size_bytes: u64,
     /// The free space available to the broker, in bytes.
@@ -42,7 +42,7 @@ pub struct DiskFigures {
 
 /// A snapshot of the process metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ProcessFigures {
+pub struct ProcessStats {
     /// The total user and system CPU time.
     pub cpu: Duration,
     /// The resident memory in bytes, including memory-mapped log segments.
@@ -59,19 +59,19 @@ pub struct ProcessFigures {
     pub files_max: u64,
 }
 
-pub(super) struct Resources {
-    pub(super) origin: Option<Origin>,
-    pub(super) disk: Arc<Known<DiskFigures>>,
-    pub(super) process: Arc<Known<ProcessFigures>>,
+pub(super) struct ResourceMetrics {
+    pub(super) origin: Option<MetricsOrigin>,
+    pub(super) disk: Arc<OptionalStats<DiskStats>>,
+    pub(super) process: Arc<OptionalStats<ProcessStats>>,
     /// The metrics whose names begin with `process_`.
     pub(super) of_process: Registry,
     pub(super) pushes: Counter,
     pub(super) pushes_failed: Counter,
 }
 
-impl Resources {
+impl ResourceMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let (disk, process) = (Arc::<Known<DiskFigures>>::default(), Arc::<Known<ProcessFigures>>::default());
+        let (disk, process) = (Arc::<OptionalStats<DiskStats>>::default(), Arc::<OptionalStats<ProcessStats>>::default());
         let (pushes, pushes_failed) = (Counter::default(), Counter::default());
         let mut of_process = Registry::with_prefix("process");
         of_process.register_collector(Box::new(Arc::clone(&process)));
@@ -81,7 +81,7 @@ impl Resources {
         Self { origin: None, disk, process, of_process, pushes, pushes_failed }
     }
 
-    pub(super) fn set_origin(&mut self, registry: &mut Registry, origin: Origin) {
+    pub(super) fn set_origin(&mut self, registry: &mut Registry, origin: MetricsOrigin) {
         let labels = vec![("broker_id", origin.broker.0.to_string()), ("cluster_id", origin.cluster_id.clone())];
         registry.register("broker", "Broker id and cluster id of this broker", Info::new(labels));
         let since_1970 = Duration::from_millis(u64::try_from(origin.started.0).unwrap_or(0));
@@ -93,18 +93,18 @@ impl Resources {
 
 /// Metric values that are not exported until they are first collected, because a disk size of zero would trigger alerts.
 #[derive(Debug, Default)]
-pub(super) struct Known<T>(Mutex<Option<T>>);
+pub(super) struct OptionalStats<T>(Mutex<Option<T>>);
 
-impl<T> Known<T> {
+impl<T> OptionalStats<T> {
     pub(super) fn show(&self, figures: T) {
         *self.0.lock() = Some(figures);
     }
 }
 
 /// One gauge: its name without the unit, its help text, whether its unit is bytes, and its value.
-type Row = (&'static str, &'static str, bool, u64);
+type GaugeRow = (&'static str, &'static str, bool, u64);
 
-fn encode_gauges(encoder: &mut DescriptorEncoder<'_>, rows: &[Row]) -> fmt::Result {
+fn encode_gauges(encoder: &mut DescriptorEncoder<'_>, rows: &[GaugeRow]) -> fmt::Result {
     rows.iter().try_for_each(|(name, help, is_bytes, value)| {
         let (gauge, unit) =
             (ConstGauge::new(i64::try_from(*value).unwrap_or(i64::MAX)), is_bytes.then_some(Unit::Bytes));
@@ -112,7 +112,7 @@ fn encode_gauges(encoder: &mut DescriptorEncoder<'_>, rows: &[Row]) -> fmt::Resu
     })
 }
 
-impl Collector for Known<DiskFigures> {
+impl Collector for OptionalStats<DiskStats> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(disk) = *self.0.lock() else { return Ok(()) };
         let rows = [
@@ -125,7 +125,7 @@ impl Collector for Known<DiskFigures> {
     }
 }
 
-impl Collector for Known<ProcessFigures> {
+impl Collector for OptionalStats<ProcessStats> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(process) = *self.0.lock() else { return Ok(()) };
         let cpu = ConstCounter::new(process.cpu.as_secs_f64());

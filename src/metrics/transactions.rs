@@ -13,7 +13,7 @@ use crate::sync::Mutex;
 
 /// A snapshot of the metrics of the transactions that this broker coordinates and the partitions that it leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TransactionFigures {
+pub struct TransactionStats {
     /// The number of transactional ids.
     pub ids: usize,
     /// The number of transactions that are ongoing or still have markers to write.
@@ -27,17 +27,17 @@ pub struct TransactionFigures {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Transactions(Mutex<TransactionFigures>);
+pub(super) struct TransactionCollector(Mutex<TransactionStats>);
 
-impl Transactions {
-    pub(super) fn show(&self, figures: TransactionFigures) {
+impl TransactionCollector {
+    pub(super) fn show(&self, figures: TransactionStats) {
         *self.0.lock() = figures;
     }
 }
 
-impl Collector for Transactions {
+impl Collector for TransactionCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let TransactionFigures { ids, open, oldest_age, lag_max, held_max } = *self.0.lock();
+        let TransactionStats { ids, open, oldest_age, lag_max, held_max } = *self.0.lock();
         let count = |count: usize| ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX));
         let time = |time: Duration| ConstGauge::new(time.as_secs_f64());
         let mut show = |name: &str, help: &str, unit: Option<Unit>, gauge: &dyn EncodeMetric| {

@@ -28,7 +28,7 @@ const MAGIC_AT: usize = 16;
 /// The minimum `batch_length` of a version 2 batch.
 const LENGTH_MIN: i32 = 49;
 /// The minimum `batch_length` in any format version, which is the overhead of a version 0 message.
-const LENGTH_MIN_EVER: i32 = 14;
+const LENGTH_MIN_ANY_VERSION: i32 = 14;
 
 const COMPRESSION_MASK: i16 = 0x07;
 const LOG_APPEND_TIME_BIT: i16 = 0x08;
@@ -408,7 +408,7 @@ fn frame(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
         return Ok(None);
     }
     let length = i32::from_be_bytes(field(bytes, 8));
-    if length < LENGTH_MIN_EVER {
+    if length < LENGTH_MIN_ANY_VERSION {
         return Err(BatchError::Length(length));
     }
     let Some(magic) = bytes.get(MAGIC_AT) else { return Ok(None) };

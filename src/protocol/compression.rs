@@ -135,7 +135,7 @@ impl Compression {
             return if fits { Ok(packed.clone()) } else { Err(CompressionError::TooLarge { max_bytes }) };
         }
         let mut plain = Vec::new();
-        self.unpack(packed, max_bytes)?.read_to_end(&mut plain).map_err(|error| self.failed(error, max_bytes))?;
+        self.unpack(packed, max_bytes)?.read_to_end(&mut plain).map_err(|error| self.map_read_error(error, max_bytes))?;
         Ok(Bytes::from(plain))
     }
 
@@ -151,17 +151,17 @@ impl Compression {
             Self::Lz4 => Box::new(Lz4Frames::new(packed)),
             Self::Zstd => {
                 let mut reader =
-                    zstd::stream::read::Decoder::with_buffer(packed).map_err(|error| self.failed(error, max_bytes))?;
-                reader.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| self.failed(error, max_bytes))?;
+                    zstd::stream::read::Decoder::with_buffer(packed).map_err(|error| self.map_read_error(error, max_bytes))?;
+                reader.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| self.map_read_error(error, max_bytes))?;
                 Box::new(reader)
             }
         };
-        Ok(Bounded { source, left: max_bytes })
+        Ok(BoundedReader { source, left: max_bytes })
     }
 
     /// Converts an I/O error from the reader returned by [`Compression::unpack`] into a `CompressionError`.
     #[must_use]
-    pub fn failed(self, source: io::Error, max_bytes: usize) -> CompressionError {
+    pub fn map_read_error(self, source: io::Error, max_bytes: usize) -> CompressionError {
         match source.kind() {
             io::ErrorKind::FileTooLarge => CompressionError::TooLarge { max_bytes },
             _ => CompressionError::Invalid { codec: self, source },
@@ -197,12 +197,12 @@ fn compress_snappy(plain: &[u8]) -> Vec<u8> {
 }
 
 /// A reader that yields at most `left` bytes and fails if the source has more.
-struct Bounded<R> {
+struct BoundedReader<R> {
     source: R,
     left: usize,
 }
 
-impl<R: Read> Read for Bounded<R> {
+impl<R: Read> Read for BoundedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.left == 0 && !buffer.is_empty() {
             // Reading one more byte is enough to detect that the limit is exceeded.
@@ -254,9 +254,9 @@ impl<'a> SnappyBlocks<'a> {
 
     fn unpack(&mut self, packed: &[u8]) -> io::Result<()> {
         /// An upper bound on snappy's compression ratio (a 64-byte copy takes at least 3 bytes). A block that declares a higher ratio is rejected before any memory is allocated for it.
-        const MOST_SHRINK: usize = 64;
+        const COMPRESSION_RATIO_MAX: usize = 64;
         let length = snap::raw::decompress_len(packed)?;
-        if length > packed.len().saturating_mul(MOST_SHRINK) {
+        if length > packed.len().saturating_mul(COMPRESSION_RATIO_MAX) {
             return Err(io::ErrorKind::InvalidData.into());
         }
         if length > self.max_bytes {

@@ -203,7 +203,7 @@ impl ErrorCode {
 
     /// Returns whether a client should refresh its metadata before it retries.
     #[must_use]
-    pub fn asks_for_metadata(self) -> bool {
+    pub fn needs_metadata_refresh(self) -> bool {
         self.row().is_some_and(|(_, again, _)| again == Retry::Elsewhere)
     }
 }
@@ -234,7 +234,7 @@ mod tests {
     fn clients_retry_what_kafka_says_they_retry() {
         let retriable = |metadata: bool| -> Vec<i16> {
             let picked =
-                ErrorCode::ALL.iter().filter(|code| code.is_retriable() && code.asks_for_metadata() == metadata);
+                ErrorCode::ALL.iter().filter(|code| code.is_retriable() && code.needs_metadata_refresh() == metadata);
             picked.map(|code| code.0).collect()
         };
         assert_eq!(retriable(false), [2, 7, 14, 15, 16, 19, 20, 41, 51, 70, 71, 75, 78, 88, 89, 106, 122, 123, 133]);

@@ -74,7 +74,7 @@ pub fn request_size(front: [u8; SIZE_BYTES + 2], max_bytes: usize) -> Result<usi
 ///
 /// # Errors
 /// Fails if the size is too small for any request. The caller then closes the connection.
-pub fn check_least_size(front: [u8; SIZE_BYTES]) -> Result<(), FrameError> {
+pub fn check_min_size(front: [u8; SIZE_BYTES]) -> Result<(), FrameError> {
     checked_size(front, REQUEST_MIN_BYTES, usize::MAX).map(drop)
 }
 
@@ -95,7 +95,7 @@ fn checked_size(front: [u8; SIZE_BYTES], min: usize, max: usize) -> Result<usize
     }
 }
 
-fn place(api: ApiKey, version: i16) -> WireContext {
+fn wire_context(api: ApiKey, version: i16) -> WireContext {
     WireContext { version, flexible: api.is_flexible(version), nullable: false }
 }
 
@@ -126,7 +126,7 @@ pub fn decode_request<R: Request>(body: Bytes, version: i16) -> Result<R, Malfor
 fn decode<M: Message>(body: Bytes, version: i16, max_heap_bytes: usize) -> Result<M, Malformed> {
     assert!(M::API.accepts(version), "the header's version is checked when it is decoded");
     let mut reader = Reader::new(body, max_heap_bytes);
-    let message = M::read(&mut reader, place(M::API, version));
+    let message = M::read(&mut reader, wire_context(M::API, version));
     message.map_err(|error| Malformed { message: M::NAME, version, position: reader.position(), error })
 }
 
@@ -138,7 +138,7 @@ pub fn write_body<M: Message>(writer: &mut Writer, message: &M, version: i16) ->
     if !M::API.accepts(version) {
         return Err(EncodeError::Version { message: M::NAME, version });
     }
-    message.write(writer, place(M::API, version))
+    message.write(writer, wire_context(M::API, version))
 }
 
 /// Encodes a request frame, including the size prefix, as slices for one vectored write. Records are not copied.
@@ -217,8 +217,8 @@ mod tests {
         assert_eq!(request_size(front(8, 18), 1 << 30), Ok(8));
         assert_eq!(request_size(front(-1, 18), 1 << 30), Err(FrameError::Size(-1)));
         assert_eq!(request_size(front(7, 18), 1 << 30), Err(FrameError::Size(7)));
-        assert_eq!(check_least_size([0; 4]), Err(FrameError::Size(0)));
-        assert_eq!(check_least_size(i32::MAX.to_be_bytes()), Ok(()));
+        assert_eq!(check_min_size([0; 4]), Err(FrameError::Size(0)));
+        assert_eq!(check_min_size(i32::MAX.to_be_bytes()), Ok(()));
         assert_eq!(request_size(front(8, 4), 1 << 30), Err(FrameError::UnknownApi(4)));
         assert!(matches!(request_size(front(i32::MAX, 0), 1 << 30), Err(FrameError::TooLarge { .. })));
         assert!(matches!(request_size(front(9 << 20, 3), 1 << 30), Err(FrameError::TooLarge { max: 8_388_608, .. })));

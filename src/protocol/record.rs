@@ -167,7 +167,7 @@ pub fn check_framing(mut body: impl Buf) -> Result<Framing, RecordError> {
 
 /// The fields of a record that compaction needs.
 #[derive(Clone, Copy, Debug)]
-pub struct Keyed<'a> {
+pub struct KeyedRecord<'a> {
     /// The whole encoded record, including its length prefix.
     pub bytes: &'a [u8],
     /// The timestamp, relative to the batch's base timestamp.
@@ -184,7 +184,7 @@ pub struct Keyed<'a> {
 ///
 /// # Errors
 /// Fails if the record is malformed. Record headers are not validated.
-pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<Keyed<'a>, RecordError> {
+pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<KeyedRecord<'a>, RecordError> {
     let (mut body, rest) = split(records)?;
     let bytes = &records[..records.len() - rest.len()];
     skip(&mut body, 1)?;
@@ -198,7 +198,7 @@ pub fn take_keyed<'a>(records: &mut &'a [u8]) -> Result<Keyed<'a>, RecordError> 
     };
     let is_tombstone = !skip_bytes(&mut body, Nullable::Yes)?;
     *records = rest;
-    Ok(Keyed { bytes, timestamp_delta, offset_delta, key, is_tombstone })
+    Ok(KeyedRecord { bytes, timestamp_delta, offset_delta, key, is_tombstone })
 }
 
 /// Returns a copy of `records` with consecutive offset deltas starting at 0. This supports clients that do not set offset deltas.

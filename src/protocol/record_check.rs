@@ -53,23 +53,23 @@ pub fn check_records(
     max_bytes: usize,
     mut each: impl FnMut(Framing),
 ) -> Result<usize, BatchError> {
-    let mut walked = Walked { next: 0, count: header.record_count };
+    let mut walked = RecordValidator { next: 0, count: header.record_count };
     let records = &batch[HEADER_BYTES..];
     let codec = header.compression()?;
     if codec == Compression::None {
-        let behind = walked.walk(records, true, &mut each)?;
+        let behind = walked.check_complete_records(records, true, &mut each)?;
         return if behind.is_empty() { Ok(records.len()) } else { Err(BatchError::TrailingInBatch(behind.len())) };
     }
 
-    let failed = |error| BatchError::from(codec.failed(error, max_bytes));
-    let mut source = Counted { source: codec.unpack(records, max_bytes)?, bytes: 0 };
+    let failed = |error| BatchError::from(codec.map_read_error(error, max_bytes));
+    let mut source = CountingReader { source: codec.unpack(records, max_bytes)?, bytes: 0 };
     let window = records.len().saturating_mul(WINDOW_PER_PACKED_BYTE).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES);
     let mut window = vec![0; window];
     let mut filled = 0;
     loop {
         let read = source.read(&mut window[filled..]).map_err(failed)?;
         filled += read;
-        let rest = walked.walk(&window[..filled], read == 0, &mut each)?.len();
+        let rest = walked.check_complete_records(&window[..filled], read == 0, &mut each)?.len();
         if walked.next == walked.count && (read == 0 || rest > 0) {
             return if rest == 0 { Ok(source.bytes) } else { Err(BatchError::TrailingInBatch(rest)) };
         }
@@ -77,8 +77,8 @@ pub fn check_records(
         window.copy_within(filled - rest..filled, 0);
         filled = rest;
         if filled == window.len() {
-            let mut long = Long { source: &mut source, window: &mut window, at: 0, filled, left: 0, ended: None };
-            let walked = walked.pass(&mut long);
+            let mut long = StreamedRecord { source: &mut source, window: &mut window, at: 0, filled, left: 0, ended: None };
+            let walked = walked.check_large_record(&mut long);
             let (at, end) = (long.at, long.filled);
             if let Some(ended) = long.ended {
                 ended.map_err(failed)?;
@@ -91,12 +91,12 @@ pub fn check_records(
 }
 
 /// A reader that counts the bytes read through it.
-struct Counted<R> {
+struct CountingReader<R> {
     source: R,
     bytes: usize,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.source.read(buffer)?;
         self.bytes += read;
@@ -105,14 +105,14 @@ impl<R: Read> Read for Counted<R> {
 }
 
 /// Validates the records of a batch in order and tracks how many have been checked.
-struct Walked {
+struct RecordValidator {
     next: i32,
     count: i32,
 }
 
-impl Walked {
+impl RecordValidator {
     /// Validates the complete records in `records` and returns the remaining bytes. If `is_all` is set, no more input follows, so an incomplete record is an error.
-    fn walk<'a>(
+    fn check_complete_records<'a>(
         &mut self,
         mut records: &'a [u8],
         is_all: bool,
@@ -132,7 +132,7 @@ impl Walked {
     }
 
     /// Validates one record that is larger than the window.
-    fn pass<R: Read>(&mut self, record: &mut Long<'_, R>) -> Result<Framing, BatchError> {
+    fn check_large_record<R: Read>(&mut self, record: &mut StreamedRecord<'_, R>) -> Result<Framing, BatchError> {
         let wrong = |error| BatchError::Record { index: self.next, error };
         let mut front = &record.window[..record.filled];
         record.left = get_length(&mut front).map_err(wrong)?;
@@ -148,7 +148,7 @@ impl Walked {
 }
 
 /// A record that is larger than the window and is streamed through it.
-struct Long<'a, R> {
+struct StreamedRecord<'a, R> {
     source: &'a mut R,
     window: &'a mut [u8],
     at: usize,
@@ -159,7 +159,7 @@ struct Long<'a, R> {
     ended: Option<io::Result<()>>,
 }
 
-impl<R: Read> Buf for Long<'_, R> {
+impl<R: Read> Buf for StreamedRecord<'_, R> {
     fn remaining(&self) -> usize {
         self.left
     }

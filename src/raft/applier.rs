@@ -25,11 +25,11 @@ use super::types::{
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{LogId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
 use crate::log::disk::Lane;
-use crate::log::entry::{Body, EntrySummary, RaftEntryKind};
+use crate::log::entry::{EntryBody, EntrySummary, RaftEntryKind};
 use crate::log::journal::Journal;
 use crate::log::{Checkpoint, Log, LogError, SegmentInfo};
-use crate::machine::transaction_state::TransactionMarks;
-use crate::machine::{Committed, Payload};
+use crate::machine::transaction_state::TransactionOffsets;
+use crate::machine::{CommittedEntry, Payload};
 
 /// The maximum number of entries applied before the state is published, so that a long replay shows progress and pending replies are sent.
 const ENTRIES_PER_PUBLICATION: usize = 256;
@@ -48,7 +48,7 @@ pub struct AppliedState {
     /// The log start offset according to the state machine.
     pub log_start: Offset,
     /// The open and aborted transactions that determine what `read_committed` consumers see.
-    pub transactions: TransactionMarks,
+    pub transactions: TransactionOffsets,
     /// The term of the last applied blank entry. The leader of that term has applied all entries of earlier terms.
     pub blank_term: Option<Term>,
 }
@@ -64,7 +64,7 @@ pub trait Observer: Send + Sync + 'static {
 
 /// Selects the checkpoint that openraft uses as the snapshot, and therefore how far the log may be purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Snapshots {
+pub enum SnapshotSource {
     /// The checkpoint of the last segment roll at or below the log start offset. Used for regular topics.
     AtLogStart,
     /// The newest checkpoint. Used for the controller and coordinators, which do not need the log before it.
@@ -84,7 +84,7 @@ pub struct ApplierConfig {
     /// The observer to notify after entries are applied.
     pub observer: Arc<dyn Observer>,
     /// The policy that selects the checkpoint used as openraft's snapshot.
-    pub snapshots: Snapshots,
+    pub snapshots: SnapshotSource,
     /// The broker-wide count of bytes applied since each group's last checkpoint.
     pub replay_bytes: Arc<AtomicU64>,
     /// The planted bug, if any.
@@ -99,7 +99,7 @@ pub struct Applier {
     journal: Arc<Journal>,
     machine: Arc<dyn SharedMachine>,
     observer: Arc<dyn Observer>,
-    snapshots: Snapshots,
+    snapshots: SnapshotSource,
     last: Option<LogId>,
     next_offset: Offset,
     blank_term: Option<Term>,
@@ -112,7 +112,7 @@ pub struct Applier {
     /// Checkpoints that are held back until their entries are synced, because persistent state must not refer to unsynced entries.
     unflushed: VecDeque<Checkpoint>,
     /// Batches read ahead for a state machine that reads records. They may not be committed yet.
-    ahead: VecDeque<(LogId, Body)>,
+    ahead: VecDeque<(LogId, EntryBody)>,
     /// The channel that returns this applier to its owner when openraft drops it.
     heir: Option<oneshot::Sender<Self>>,
 }
@@ -171,7 +171,7 @@ impl Applier {
     }
 
     /// Returns a receiver that yields this applier when the Raft core drops it. openraft has no API to return the state machine.
-    pub(super) fn when_dropped(&mut self) -> oneshot::Receiver<Self> {
+    pub(super) fn return_on_drop(&mut self) -> oneshot::Receiver<Self> {
         let (heir, returned) = oneshot::channel();
         self.heir = Some(heir);
         returned
@@ -183,15 +183,15 @@ impl Applier {
         assert_eq!(id.index.0, expected, "entries must be applied in order and exactly once");
 
         // The last purged entry already has a checkpoint and may no longer be in the log.
-        if self.starts_segment(&payload) && self.log.state().purged != self.last && self.is_worth_at_roll() {
-            self.capture();
+        if self.starts_segment(&payload) && self.log.state().purged != self.last && self.is_roll_checkpoint_worthwhile() {
+            self.capture_checkpoint();
         }
 
         let base_offset = self.next_offset;
         let is_blank = matches!(payload, EntryPayload::Blank);
         match payload {
             EntryPayload::Blank => {
-                self.fold(id, Payload::Blank)?;
+                self.apply_to_machine(id, Payload::Blank)?;
                 self.blank_term = Some(id.term);
             }
             EntryPayload::Membership(membership) => {
@@ -221,10 +221,10 @@ impl Applier {
         match &summary.raft_body {
             // The content of a lost entry is unknown, so only its offsets are skipped. The loss has already been reported to the operator.
             Some((RaftEntryKind::Lost, _)) => self.next_offset = Offset(summary.header.next_offset()),
-            Some((_, body)) => self.fold(id, Payload::Command(body))?,
+            Some((_, body)) => self.apply_to_machine(id, Payload::Command(body))?,
             None => {
                 let batch = if self.needs_batch(summary) { Some(self.take_batch(id)?) } else { None };
-                self.fold(id, Payload::Records { header: &summary.header, batch: batch.as_ref() })?;
+                self.apply_to_machine(id, Payload::Records { header: &summary.header, batch: batch.as_ref() })?;
                 self.next_offset = Offset(summary.header.next_offset());
             }
         }
@@ -232,9 +232,9 @@ impl Applier {
         let bytes = u64::from(summary.size_bytes);
         self.since_checkpoint += bytes;
         self.replay_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if self.since_checkpoint >= BYTES_PER_CHECKPOINT && self.is_worth() {
+        if self.since_checkpoint >= BYTES_PER_CHECKPOINT && self.is_checkpoint_worthwhile() {
             self.last = Some(id);
-            self.capture();
+            self.capture_checkpoint();
         }
         Ok(())
     }
@@ -270,13 +270,13 @@ impl Applier {
     /// Returns the batch of an entry that was read ahead.
     fn take_batch(&mut self, id: LogId) -> io::Result<Bytes> {
         match self.ahead.pop_front() {
-            Some((found, Body::Records(batch))) if found == id => Ok(batch),
+            Some((found, EntryBody::Records(batch))) if found == id => Ok(batch),
             _ => Err(io::Error::other(format!("entry {id} contains no records"))),
         }
     }
 
     /// Returns whether a segment roll should get a checkpoint: the segments written since the last checkpointed roll must be at least as large as a snapshot. Other checkpoints are ignored because segments are only deleted up to a checkpointed roll.
-    fn is_worth_at_roll(&self) -> bool {
+    fn is_roll_checkpoint_worthwhile(&self) -> bool {
         let snapshot_bytes = self.machine.snapshot_size_hint();
         // Regular topics get a checkpoint at every roll, because disk space for deleted records is only reclaimed up to such a checkpoint.
         if snapshot_bytes == 0 || !self.reads_records {
@@ -293,8 +293,8 @@ impl Applier {
     }
 
     /// Applies an entry to the state machine. An error stops this replica, because skipping the entry would make it diverge from the others.
-    fn fold(&self, id: LogId, what: Payload<'_>) -> io::Result<()> {
-        let entry = Committed { id, payload: what };
+    fn apply_to_machine(&self, id: LogId, what: Payload<'_>) -> io::Result<()> {
+        let entry = CommittedEntry { id, payload: what };
         // A panic stops only this replica, because a restarted broker would hit the same entry again. The controller is the exception: the whole broker depends on its state.
         let folded = match self.log.id() {
             PartitionId::CONTROLLER => self.machine.apply(entry),
@@ -316,7 +316,7 @@ impl Applier {
     }
 
     /// Captures a checkpoint of the applied state, and writes to the journal all pending checkpoints whose entries are synced.
-    fn capture(&mut self) {
+    fn capture_checkpoint(&mut self) {
         let Some(id) = self.last else { return };
         let point = match self.log.point_at(id.index) {
             Ok(point) => point,
@@ -344,10 +344,10 @@ impl Applier {
         self.replay_bytes.fetch_sub(self.since_checkpoint, Ordering::Relaxed);
         self.since_checkpoint = 0;
         self.unflushed.push_back(checkpoint);
-        self.hand_over();
+        self.persist_flushed_checkpoints();
     }
 
-    fn hand_over(&mut self) {
+    fn persist_flushed_checkpoints(&mut self) {
         while let Some(checkpoint) = self.unflushed.pop_front() {
             if self.flaws.has(Flaw::CheckpointAhead) {
                 self.journal.put_checkpoint(self.log.id(), checkpoint, Box::new(drop));
@@ -364,17 +364,17 @@ impl Applier {
 
     /// Captures a checkpoint if enough has been applied since the last one to justify its cost.
     pub fn checkpoint(&mut self) {
-        if (self.last.is_some_and(|last| Some(last.index) != self.last_checkpoint) && self.is_worth())
-            || self.has_rolled()
+        if (self.last.is_some_and(|last| Some(last.index) != self.last_checkpoint) && self.is_checkpoint_worthwhile())
+            || self.needs_roll_checkpoint()
         {
-            self.capture();
+            self.capture_checkpoint();
         } else {
-            self.hand_over();
+            self.persist_flushed_checkpoints();
         }
     }
 
     /// Returns whether a new segment starts right after the last applied entry and that roll still needs a checkpoint.
-    fn has_rolled(&self) -> bool {
+    fn needs_roll_checkpoint(&self) -> bool {
         let Some(last) =
             self.last.filter(|last| self.log.active_start().is_some_and(|(first, _)| first == last.index.next()))
         else {
@@ -382,11 +382,11 @@ impl Applier {
         };
         let durable = self.journal.group(self.log.id()).checkpoints;
         let is_known = self.unflushed.iter().chain(&durable).any(|it| it.roll && it.id == last);
-        !is_known && self.log.state().purged != Some(last) && self.is_worth_at_roll()
+        !is_known && self.log.state().purged != Some(last) && self.is_roll_checkpoint_worthwhile()
     }
 
     /// Returns whether the log that a restart would replay is at least as large as a snapshot.
-    fn is_worth(&self) -> bool {
+    fn is_checkpoint_worthwhile(&self) -> bool {
         self.since_checkpoint >= self.machine.snapshot_size_hint()
     }
 
@@ -425,7 +425,7 @@ impl Applier {
     fn snapshot(&self) -> Option<Checkpoint> {
         let id = self.log.id();
         match self.snapshots {
-            Snapshots::AtLogStart => {
+            SnapshotSource::AtLogStart => {
                 let (limit, purged) =
                     (self.machine.log_start().max(self.log.cleaned().cut_limit), self.log.state().purged);
                 self.journal.snapshot(id, limit).filter(|it| Some(it.id) >= purged).or_else(|| {
@@ -433,7 +433,7 @@ impl Applier {
                     self.journal.group(id).checkpoints.into_iter().find(|it| Some(it.id) == purged)
                 })
             }
-            Snapshots::Latest => self.journal.group(id).checkpoint().cloned(),
+            SnapshotSource::Latest => self.journal.group(id).checkpoint().cloned(),
         }
     }
 }
@@ -468,7 +468,7 @@ pub(super) fn decode_stored_membership(bytes: &[u8]) -> io::Result<RaftStoredMem
 
 impl RaftStateMachine<TypeConfig> for Applier {
     type SnapshotData = Checkpoint;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = CheckpointSnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<RaftLogId>, RaftStoredMembership), io::Error> {
         Ok((self.last.map(raft_log_id), self.membership.clone()))
@@ -498,13 +498,13 @@ impl RaftStateMachine<TypeConfig> for Applier {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<CheckpointSnapshotBuilder> {
         let checkpoint = self.snapshot()?;
-        Some(Builder { journal: Arc::clone(&self.journal), checkpoint: Some(checkpoint) })
+        Some(CheckpointSnapshotBuilder { journal: Arc::clone(&self.journal), checkpoint: Some(checkpoint) })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { journal: Arc::clone(&self.journal), checkpoint: self.snapshot() }
+    async fn get_snapshot_builder(&mut self) -> CheckpointSnapshotBuilder {
+        CheckpointSnapshotBuilder { journal: Arc::clone(&self.journal), checkpoint: self.snapshot() }
     }
 
     async fn install_snapshot(
@@ -521,12 +521,12 @@ impl RaftStateMachine<TypeConfig> for Applier {
 }
 
 /// Makes a captured checkpoint durable and returns it to openraft as the snapshot.
-pub struct Builder {
+pub struct CheckpointSnapshotBuilder {
     journal: Arc<Journal>,
     checkpoint: Option<Checkpoint>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for CheckpointSnapshotBuilder {
     type SnapshotData = Checkpoint;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, Checkpoint>, io::Error> {

@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use crate::log::cleaned::{CleanError, Swap};
+use crate::log::cleaned::{CleanError, SegmentSwap};
 use crate::log::disk::{Disk, Lane};
 use crate::log::{Log, LogError};
 
@@ -33,14 +33,14 @@ pub async fn on_disk<T: Send + 'static>(
 }
 
 /// Runs [`Log::swap`] and waits for the result. The swap continues even if this future is dropped.
-pub(crate) async fn swap(log: &Arc<Log>, swap: Swap) -> Result<(), CleanError> {
+pub(crate) async fn swap(log: &Arc<Log>, swap: SegmentSwap) -> Result<(), CleanError> {
     let (tell, swapped) = tokio::sync::oneshot::channel();
     log.swap(swap, Box::new(move |outcome| drop(tell.send(outcome))));
     swapped.await.unwrap_or(Err(LogError::Closed.into()))
 }
 
 /// Runs [`Log::check_room_to_clean`] on a disk thread and waits for the result.
-pub(crate) async fn check_room_to_clean(log: &Arc<Log>, bytes: u64) -> Result<(), CleanError> {
+pub(crate) async fn check_compaction_space(log: &Arc<Log>, bytes: u64) -> Result<(), CleanError> {
     let (disk, log) = (log.disk(), Arc::clone(log));
-    on_disk(&disk, Lane::Background, move || log.check_room_to_clean(bytes)).await.map_err(|_| LogError::Closed)?
+    on_disk(&disk, Lane::Background, move || log.check_compaction_space(bytes)).await.map_err(|_| LogError::Closed)?
 }

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::applier::{AppliedState, Observer, Snapshots};
+use super::applier::{AppliedState, Observer, SnapshotSource};
 use super::flusher::Flusher;
 use super::group::{Group, GroupConfig, ProposeError, Proposed};
 use super::transport::Peers;
@@ -26,9 +26,9 @@ use crate::ids::{BrokerId, Incarnation, Offset, PartitionId, PartitionIndex, Rep
 use crate::log::disk::Disk;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, OpenAfter};
-use crate::machine::Machine;
-use crate::machine::partition::PartitionMachine;
+use crate::log::{Log, LogConfig, PreviousShutdown};
+use crate::machine::StateMachine;
+use crate::machine::partition::PartitionState;
 use crate::metrics::Metrics;
 use crate::net::{BoxFuture, Connection, Listener, Network};
 use crate::protocol::compression::Compression;
@@ -42,7 +42,7 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// The connections between all brokers.
 #[derive(Default)]
-struct Wires {
+struct NetworkState {
     listeners: HashMap<String, mpsc::UnboundedSender<Connection>>,
     /// The broker pairs that are partitioned from each other.
     cut: BTreeSet<(i32, i32)>,
@@ -54,14 +54,14 @@ struct Wires {
 
 /// One broker's end of the network.
 #[derive(Clone)]
-pub(super) struct Wire {
+pub(super) struct MemNetwork {
     me: i32,
-    wires: Arc<Mutex<Wires>>,
+    wires: Arc<Mutex<NetworkState>>,
 }
 
-struct Ear(tokio::sync::Mutex<mpsc::UnboundedReceiver<Connection>>);
+struct MemListener(tokio::sync::Mutex<mpsc::UnboundedReceiver<Connection>>);
 
-impl Listener for Ear {
+impl Listener for MemListener {
     fn open(&self) -> io::Result<()> {
         Ok(())
     }
@@ -78,11 +78,11 @@ impl Listener for Ear {
     }
 }
 
-impl Network for Wire {
+impl Network for MemNetwork {
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         let (tell, ear) = mpsc::unbounded_channel();
         self.wires.lock().listeners.insert(address.to_owned(), tell);
-        Box::pin(async { Ok(Box::new(Ear(tokio::sync::Mutex::new(ear))) as Box<dyn Listener>) })
+        Box::pin(async { Ok(Box::new(MemListener(tokio::sync::Mutex::new(ear))) as Box<dyn Listener>) })
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
@@ -127,12 +127,12 @@ fn broker_at(address: &str) -> i32 {
     address.trim_start_matches("broker-").trim_end_matches(":9192").parse().unwrap()
 }
 
-pub(super) struct Seen {
+pub(super) struct RecordingObserver {
     state: Mutex<Option<AppliedState>>,
     node: Arc<super::node::Node>,
 }
 
-impl Observer for Seen {
+impl Observer for RecordingObserver {
     fn voters(&self, voters: &[BTreeSet<ReplicaId>]) {
         self.node.set_voters(ID, voters);
     }
@@ -149,26 +149,26 @@ impl Observer for Seen {
 pub(super) struct Node {
     pub(super) me: ReplicaId,
     pub(super) disk: MemDisk,
-    pub(super) life: Option<Life>,
+    pub(super) life: Option<RunningBroker>,
 }
 
 /// A running broker.
-pub(super) struct Life {
+pub(super) struct RunningBroker {
     pub(super) group: Group,
-    pub(super) machine: Arc<Mutex<PartitionMachine, order::Partition>>,
-    seen: Arc<Seen>,
+    pub(super) machine: Arc<Mutex<PartitionState, order::Partition>>,
+    seen: Arc<RecordingObserver>,
     pub(super) node: Arc<super::node::Node>,
     tasks: [AbortHandle; 2],
 }
 
-impl Drop for Life {
+impl Drop for RunningBroker {
     fn drop(&mut self) {
         self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
 
 pub(super) struct Cluster {
-    wires: Arc<Mutex<Wires>>,
+    wires: Arc<Mutex<NetworkState>>,
     pub(super) nodes: BTreeMap<i32, Node>,
     founders: BTreeSet<ReplicaId>,
     random: StdRng,
@@ -200,7 +200,7 @@ impl Cluster {
 
     /// Creates a broker's links to the other brokers, using `of` as the cluster id.
     pub(super) fn peers(&self, broker: i32, of: &str) -> Arc<Peers> {
-        let peers = Peers::new(Arc::new(Wire { me: broker, wires: Arc::clone(&self.wires) }), of);
+        let peers = Peers::new(Arc::new(MemNetwork { me: broker, wires: Arc::clone(&self.wires) }), of);
         for other in self.nodes.keys().filter(|other| **other != broker) {
             peers.set_address(BrokerId(*other), &address(*other)).unwrap();
         }
@@ -209,7 +209,7 @@ impl Cluster {
 
     /// Starts a broker on its disk.
     pub(super) async fn boot(&mut self, broker: i32) {
-        let wire = Wire { me: broker, wires: Arc::clone(&self.wires) };
+        let wire = MemNetwork { me: broker, wires: Arc::clone(&self.wires) };
         let node_seed = self.random.random();
         let among = super::node::Node::new(BrokerId(broker), self.peers(broker, CLUSTER), node_seed, Flaws::NONE);
         for other in self.nodes.keys().filter(|other| **other != broker) {
@@ -233,12 +233,12 @@ impl Cluster {
         let journal = Journal::open(Arc::clone(&disk)).or_else(|_| Journal::create(Arc::clone(&disk))).unwrap();
         let config = LogConfig { segment_bytes: 4096, ..LogConfig::default() };
         let (log, recovered) =
-            Log::open(Arc::clone(&disk), Arc::clone(&journal), ID, config, OpenAfter { clean: false }).unwrap();
+            Log::open(Arc::clone(&disk), Arc::clone(&journal), ID, config, PreviousShutdown { clean: false }).unwrap();
         let machine = match &recovered.checkpoint {
-            Some(checkpoint) => PartitionMachine::restore(&checkpoint.machine).unwrap(),
-            None => PartitionMachine::default(),
+            Some(checkpoint) => PartitionState::restore(&checkpoint.machine).unwrap(),
+            None => PartitionState::default(),
         };
-        let seen = Arc::new(Seen { state: Mutex::default(), node: Arc::clone(&among) });
+        let seen = Arc::new(RecordingObserver { state: Mutex::default(), node: Arc::clone(&among) });
         let machine = Arc::new(Mutex::new(machine));
         let group = Group::start(GroupConfig {
             me: node.me,
@@ -252,7 +252,7 @@ impl Cluster {
             machine: Arc::clone(&machine) as _,
             checkpoint: recovered.checkpoint,
             observer: Arc::clone(&seen) as _,
-            snapshots: Snapshots::AtLogStart,
+            snapshots: SnapshotSource::AtLogStart,
             seed: u64::try_from(broker).unwrap(),
         })
         .await
@@ -260,20 +260,20 @@ impl Cluster {
         among.open(ID, group.member(), group.voters(), group.order());
         let beats = tokio::spawn(Arc::clone(&among).run());
         node.life =
-            Some(Life { group, machine, seen, node: among, tasks: [server.abort_handle(), beats.abort_handle()] });
+            Some(RunningBroker { group, machine, seen, node: among, tasks: [server.abort_handle(), beats.abort_handle()] });
     }
 
     pub(super) async fn kill(&mut self, broker: i32) {
         let node = self.nodes.get_mut(&broker).unwrap();
         let life = node.life.take().unwrap();
-        self.hang_up(|(from, to)| from == broker || to == broker);
+        self.drop_connections(|(from, to)| from == broker || to == broker);
         self.wires.lock().listeners.remove(&address(broker));
         life.group.stop().await;
         let node = self.nodes.get_mut(&broker).unwrap();
         node.disk = node.disk.crash_process();
     }
 
-    fn hang_up(&self, which: impl Fn((i32, i32)) -> bool) {
+    fn drop_connections(&self, which: impl Fn((i32, i32)) -> bool) {
         self.wires.lock().pumps.retain(|(pair, pump)| {
             if which(*pair) {
                 pump.abort();
@@ -285,13 +285,13 @@ impl Cluster {
     pub(super) fn cut(&self, one: i32, other: i32) {
         let pairs = [(one, other), (other, one)];
         self.wires.lock().cut.extend(pairs);
-        self.hang_up(|pair| pairs.contains(&pair));
+        self.drop_connections(|pair| pairs.contains(&pair));
     }
 
     /// Unregisters a broker's replica, so that replication sessions from other brokers are rejected.
-    pub(super) fn shut(&self, broker: i32) {
+    pub(super) fn unregister_replica(&self, broker: i32) {
         self.node(broker).close(ID);
-        self.hang_up(|(from, to)| from == broker || to == broker);
+        self.drop_connections(|(from, to)| from == broker || to == broker);
     }
 
     /// Registers a broker's replica again, so that other brokers can reach it.
@@ -322,7 +322,7 @@ impl Cluster {
     }
 
     /// Returns a broker's applied state.
-    pub(super) fn seen(&self, broker: i32) -> Option<AppliedState> {
+    pub(super) fn applied_state(&self, broker: i32) -> Option<AppliedState> {
         *self.nodes[&broker].life.as_ref().unwrap().seen.state.lock()
     }
 

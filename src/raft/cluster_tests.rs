@@ -25,7 +25,7 @@ async fn produce(cluster: &Cluster, broker: i32, term: Term, records: std::ops::
 
 async fn all_have(cluster: &Cluster, brokers: &[i32], offset: i64) {
     let has =
-        |cluster: &Cluster, broker: i32| cluster.seen(broker).is_some_and(|seen| seen.next_offset == Offset(offset));
+        |cluster: &Cluster, broker: i32| cluster.applied_state(broker).is_some_and(|seen| seen.next_offset == Offset(offset));
     let have = |cluster: &Cluster| brokers.iter().all(|broker| has(cluster, *broker));
     cluster.until(&format!("{brokers:?} have {offset} records"), have).await;
 }
@@ -70,7 +70,7 @@ async fn the_largest_batch_that_is_taken_reaches_every_broker() {
 }
 
 /// The time allowed for a replica to catch up once it is reachable again: a few heartbeats plus opening a session.
-const SENT_WITHIN: Duration = Duration::from_millis(400);
+const CATCH_UP_MAX: Duration = Duration::from_millis(400);
 
 /// Returns the longest time that broker 3 needs to catch up after an outage. The outages vary in length, so that they end at different points between heartbeats and between the leader's retries.
 async fn longest_wait(
@@ -97,22 +97,22 @@ async fn longest_wait(
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_is_opened_late_is_sent_at_once_what_it_lacks() {
     let mut cluster = Cluster::start(3, 3).await;
-    let waited = longest_wait(&mut cluster, async |it| it.shut(3), async |it| it.open(3)).await;
-    assert!(waited < SENT_WITHIN, "{waited:?}");
+    let waited = longest_wait(&mut cluster, async |it| it.unregister_replica(3), async |it| it.open(3)).await;
+    assert!(waited < CATCH_UP_MAX, "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_has_started_again_is_sent_at_once_what_it_lacks() {
     let mut cluster = Cluster::start(3, 3).await;
     let waited = longest_wait(&mut cluster, async |it| it.kill(3).await, async |it| it.boot(3).await).await;
-    assert!(waited < SENT_WITHIN, "{waited:?}");
+    assert!(waited < CATCH_UP_MAX, "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_is_reached_again_is_sent_at_once_what_it_lacks() {
     let mut cluster = Cluster::start(3, 3).await;
     let waited = longest_wait(&mut cluster, async |it| it.cut(1, 3), async |it| it.heal()).await;
-    assert!(waited < SENT_WITHIN, "{waited:?}");
+    assert!(waited < CATCH_UP_MAX, "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,7 +240,7 @@ async fn a_replica_that_comes_later_is_sent_the_state_and_what_is_behind_it() {
 async fn a_leader_waits_until_enough_replicas_hold_an_entry_or_it_cannot_know() {
     let cluster = Cluster::start(4, 3).await;
     let (term, group) = (cluster.elect(1).await, cluster.group(1));
-    cluster.shut(3);
+    cluster.unregister_replica(3);
     let index = cluster.propose(1, term, "a record").await.unwrap().id.index;
     assert!(group.is_held_by(2, index).await, "a committed entry should be on two replicas");
     let mut by_all = std::pin::pin!(group.is_held_by(3, index));
@@ -264,9 +264,9 @@ async fn a_leader_waits_until_enough_replicas_hold_an_entry_or_it_cannot_know() 
 
 /// Allows every vote.
 #[derive(Debug)]
-struct Anything;
+struct AllowAllVotes;
 
-impl VotePolicy for Anything {
+impl VotePolicy for AllowAllVotes {
     fn votes(&self, _: PartitionId, _: ReplicaId) -> bool {
         true
     }
@@ -283,8 +283,8 @@ impl VotePolicy for Anything {
 }
 
 /// Requests a vote from a replica on behalf of broker 3, and returns the response or error as text.
-async fn asks(peers: Arc<Peers>, group: PartitionId, to: ReplicaId) -> String {
-    let mut network = GroupNetwork::new(peers, Arc::new(Anything), group).new_client(to, &()).await;
+async fn request_vote(peers: Arc<Peers>, group: PartitionId, to: ReplicaId) -> String {
+    let mut network = GroupNetwork::new(peers, Arc::new(AllowAllVotes), group).new_client(to, &()).await;
     let leader = openraft::impls::leader_id_std::LeaderId { term: 9, voted_for: replica(3) };
     let request = VoteRequest::new(RaftVote { leader_id: leader, committed: false }, None);
     match network.vote(request, RPCOption::new(Duration::from_secs(1))).await {
@@ -297,23 +297,23 @@ async fn asks(peers: Arc<Peers>, group: PartitionId, to: ReplicaId) -> String {
 async fn a_peer_of_another_cluster_and_one_that_asks_for_a_replica_that_is_not_there_are_refused() {
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
-    let told = asks(cluster.peers(3, "another"), ID, replica(1)).await;
+    let told = request_vote(cluster.peers(3, "another"), ID, replica(1)).await;
     assert!(told.contains("this broker belongs to cluster kit, not \"another\""), "{told}");
     let other = PartitionId { topic: TopicId([1; 16]), ..ID };
-    let told = asks(cluster.peers(3, "kit"), other, replica(1)).await;
+    let told = request_vote(cluster.peers(3, "kit"), other, replica(1)).await;
     assert!(told.contains("is not open on this broker"), "{told}");
     let later = ReplicaId { incarnation: Incarnation(77), ..replica(1) };
-    let told = asks(cluster.peers(3, "kit"), ID, later).await;
+    let told = request_vote(cluster.peers(3, "kit"), ID, later).await;
     assert!(told.contains("is not open on this broker"), "a different incarnation should be rejected: {told}");
     produce(&cluster, 1, term, 0..3).await;
 }
 
 /// Lets time pass without writes.
-async fn rest(seconds: u64) {
+async fn idle_for(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
-async fn since(began: tokio::time::Instant, cluster: &Cluster, not: i32) -> Duration {
+async fn failover_time(began: tokio::time::Instant, cluster: &Cluster, not: i32) -> Duration {
     cluster.until("a new leader is elected", |cluster| cluster.leader().is_some_and(|(leader, _)| leader != not)).await;
     began.elapsed()
 }
@@ -328,7 +328,7 @@ async fn a_group_that_rests_keeps_its_leader_and_takes_the_first_write_at_once()
     produce(&cluster, leader, term, 0..1).await;
     let mut next = 1;
     for idle in [1, 5, 20, 40] {
-        rest(idle).await;
+        idle_for(idle).await;
         assert_eq!(cluster.leader(), Some((leader, term)));
         let began = tokio::time::Instant::now();
         produce(&cluster, leader, term, next..next + 1).await;
@@ -344,10 +344,10 @@ async fn a_dead_leader_of_a_group_that_rests_is_replaced() {
     let mut cluster = Cluster::start(3, 3).await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 0..3).await;
-    rest(10).await;
+    idle_for(10).await;
     let began = tokio::time::Instant::now();
     cluster.kill(leader).await;
-    let gap = since(began, &cluster, leader).await;
+    let gap = failover_time(began, &cluster, leader).await;
     assert!(gap < FAILOVER_MAX, "{gap:?}");
     let (new, term) = cluster.leader().unwrap();
     assert_eq!(cluster.group(6 - leader - new).leader(), Some(replica(new)));
@@ -359,7 +359,7 @@ async fn a_leader_that_is_back_before_it_is_suspected_does_not_go_on_as_one() {
     let mut cluster = Cluster::start(3, 3).await;
     let (leader, old) = cluster.elected().await;
     produce(&cluster, leader, old, 0..3).await;
-    rest(3).await;
+    idle_for(3).await;
     let began = tokio::time::Instant::now();
     cluster.kill(leader).await;
     cluster.boot(leader).await;
@@ -380,10 +380,10 @@ async fn a_dead_core_in_a_process_that_lives_is_replaced() {
     let cluster = Cluster::start(3, 3).await;
     let (leader, term) = cluster.elected().await;
     produce(&cluster, leader, term, 0..3).await;
-    rest(3).await;
+    idle_for(3).await;
     let began = tokio::time::Instant::now();
     cluster.group(leader).stop().await;
-    let gap = since(began, &cluster, leader).await;
+    let gap = failover_time(began, &cluster, leader).await;
     assert!(gap < FAILOVER_MAX, "{gap:?}");
     let (new, term) = cluster.leader().unwrap();
     produce(&cluster, new, term, 3..6).await;
@@ -397,7 +397,7 @@ async fn a_cut_between_two_of_three_moves_nothing_back_and_forth() {
     let other = 1 + leader % 3;
     cluster.cut(leader, other);
     for written in 3..13 {
-        rest(2).await;
+        idle_for(2).await;
         assert_eq!(cluster.leader(), Some((leader, term)));
         produce(&cluster, leader, term, written..written + 1).await;
     }
@@ -429,7 +429,7 @@ async fn two_brokers_never_serve_reads_at_the_same_time() {
         if round % 3 == 1 {
             cluster.boot(leader).await;
         }
-        rest(1).await;
+        idle_for(1).await;
     }
     let (leader, _) = cluster.elected().await;
     cluster.group(leader).heartbeat().await;

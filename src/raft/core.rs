@@ -29,10 +29,10 @@ pub(super) type Metrics = RaftMetrics<TypeConfig>;
 pub(super) type Stopped = Fatal<TypeConfig>;
 
 /// How long a waking leader waits for its core to restore the followers' replication progress. This involves no requests to other brokers.
-const PROGRESS_PATIENCE: Duration = Duration::from_secs(1);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The components from which each of a replica's cores is built. The group owns them to avoid a reference cycle: they hold the node, which holds the [`Core`].
-pub(super) struct Parts {
+pub(super) struct CoreParts {
     pub(super) me: ReplicaId,
     pub(super) store: LogStore,
     pub(super) network: GroupNetwork,
@@ -44,7 +44,7 @@ pub(super) struct Parts {
 }
 
 pub(super) struct Core {
-    parts: Weak<Parts>,
+    parts: Weak<CoreParts>,
     seed: u64,
     health: Arc<Health>,
     state: RwLock<State>,
@@ -84,13 +84,13 @@ fn is_settled(metrics: &Metrics) -> bool {
 }
 
 /// Returns the last log id that each follower is known to have. The result is empty if the leader's whole log is purged, because openraft then sends snapshots instead of probes.
-fn held_by_followers(metrics: &Metrics) -> BTreeMap<ReplicaId, RaftLogId> {
+fn follower_progress(metrics: &Metrics) -> BTreeMap<ReplicaId, RaftLogId> {
     let all = metrics.replication.iter().flatten();
     let probed = all.filter(|(replica, held)| **replica != metrics.id && **held > metrics.purged);
     probed.filter_map(|(replica, held)| Some((*replica, (*held)?))).collect()
 }
 
-impl Parts {
+impl CoreParts {
     async fn start(&self, applier: Applier, restores_leader: bool) -> Result<Raft, Stopped> {
         let settings = raft_config(self.store.id(), restores_leader).validate().expect("the settings are constants");
         let store = self.store.with_applied(applier.last());
@@ -101,7 +101,7 @@ impl Parts {
 
     /// Starts a core and waits until it reaches the state of the previous core.
     async fn resume(&self, applier: Applier, before: &Metrics) -> Result<Raft, Stopped> {
-        let held = held_by_followers(before);
+        let held = follower_progress(before);
         let waits = !held.is_empty();
         self.network.set_known(held);
 
@@ -116,7 +116,7 @@ impl Parts {
 
         if waits {
             let is_there = |now: &Metrics| now.replication.is_none() || now.replication == before.replication;
-            drop(raft.wait(Some(PROGRESS_PATIENCE)).metrics(is_there, "follower progress is restored").await);
+            drop(raft.wait(Some(PROGRESS_TIMEOUT)).metrics(is_there, "follower progress is restored").await);
         }
         // Clear the saved follower progress before any caller can start an election in a new term.
         self.network.set_known(BTreeMap::new());
@@ -127,7 +127,7 @@ impl Parts {
 impl Core {
     /// Starts a replica's first core.
     pub(super) async fn start(
-        parts: &Arc<Parts>,
+        parts: &Arc<CoreParts>,
         applier: Applier,
         restores_leader: bool,
     ) -> Result<Arc<Self>, Stopped> {
@@ -145,11 +145,11 @@ impl Core {
     }
 
     /// Returns `true` if none of the core's tasks has panicked.
-    pub(super) fn is_whole(&self) -> bool {
-        self.health.is_whole()
+    pub(super) fn is_healthy(&self) -> bool {
+        self.health.is_healthy()
     }
 
-    pub(super) fn is_resting(&self) -> bool {
+    pub(super) fn is_hibernating(&self) -> bool {
         self.is_resting.load(Ordering::Relaxed)
     }
 
@@ -195,7 +195,7 @@ impl Core {
 
         self.is_resting.store(false, Ordering::Relaxed);
         let applier = parked.take().ok_or(Fatal::Stopped)?;
-        parts.node.awake.wakes(parts.store.id());
+        parts.node.awake.mark_awake(parts.store.id());
         let resumed = parts.resume(*applier, &self.metrics(Metrics::clone)).await;
         let raft = Arc::new(resumed.inspect_err(|error| self.failed(&parts, error))?);
         *self.state.write() = State::Awake(Arc::clone(&raft));
@@ -203,7 +203,7 @@ impl Core {
     }
 
     /// Shuts the core down if it has no pending work and has not been used since [`Core::take_used`]. Returns whether the replica is now hibernating.
-    pub(super) async fn rest(&self, parts: &Parts) -> bool {
+    pub(super) async fn hibernate(&self, parts: &CoreParts) -> bool {
         let mut parked = parts.parked.lock().await;
         let Some((raft, before)) = self.take_if_settled() else { return false };
 
@@ -221,7 +221,7 @@ impl Core {
             Err(error) => self.failed(parts, &error),
         }
         self.is_resting.store(parked.is_some(), Ordering::Relaxed);
-        parts.node.awake.rests(parts.store.id());
+        parts.node.awake.mark_hibernating(parts.store.id());
         parked.is_some()
     }
 
@@ -229,7 +229,7 @@ impl Core {
         let mut state = self.state.write();
         let State::Awake(raft) = &*state else { return None };
         // Callers can only obtain the core under this lock, so no new reference can appear after this check.
-        if Arc::strong_count(raft) > 1 || self.is_used.load(Ordering::Relaxed) || !self.is_whole() {
+        if Arc::strong_count(raft) > 1 || self.is_used.load(Ordering::Relaxed) || !self.is_healthy() {
             return None;
         }
         let (raft, metrics) = (Arc::clone(raft), Some(raft.metrics().borrow_watched().clone()).filter(is_settled)?);
@@ -238,8 +238,8 @@ impl Core {
     }
 
     /// Shuts the core down. Returns the applier and the metrics to report while the replica hibernates.
-    async fn shut_down(parts: &Parts, raft: Arc<Raft>, before: Metrics) -> Result<(Applier, Metrics), Stopped> {
-        let returned = raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.when_dropped()))).await?;
+    async fn shut_down(parts: &CoreParts, raft: Arc<Raft>, before: Metrics) -> Result<(Applier, Metrics), Stopped> {
+        let returned = raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.return_on_drop()))).await?;
         drop(raft.shutdown().await);
         let last = raft.metrics().borrow_watched().clone();
         if last.running_state != Err(Fatal::Stopped) {
@@ -259,19 +259,19 @@ impl Core {
         Ok((applier, Metrics { running_state: Ok(()), state, replication, vote, ..last }))
     }
 
-    fn failed(&self, parts: &Parts, error: &Stopped) {
+    fn failed(&self, parts: &CoreParts, error: &Stopped) {
         tracing::error!(partition = %parts.store.id(), %error, "failed to hibernate or wake a replica");
-        self.end_at_rest();
+        self.stop_while_hibernating();
     }
 
-    fn end_at_rest(&self) {
+    fn stop_while_hibernating(&self) {
         if let State::Resting(metrics) = &mut *self.state.write() {
             (metrics.running_state, metrics.state) = (Err(Fatal::Stopped), ServerState::Shutdown);
         }
     }
 
     /// Asks the applier to [capture a checkpoint](Applier::checkpoint), without waking the core or keeping it awake.
-    pub(super) async fn checkpoint(&self, parts: &Parts) {
+    pub(super) async fn checkpoint(&self, parts: &CoreParts) {
         let raft = match &mut *parts.parked.lock().await {
             Some(applier) => return applier.checkpoint(),
             None => self.if_awake(),
@@ -286,14 +286,14 @@ impl Core {
     }
 
     /// Shuts the core down permanently.
-    pub(super) async fn stop(&self, parts: &Parts) {
+    pub(super) async fn stop(&self, parts: &CoreParts) {
         let mut parked = parts.parked.lock().await;
         *parked = None;
         self.is_resting.store(false, Ordering::Relaxed);
         match self.if_awake() {
             Some(raft) => drop(Runtime::scope(self.seed, raft.shutdown()).await),
-            None => self.end_at_rest(),
+            None => self.stop_while_hibernating(),
         }
-        parts.node.awake.rests(parts.store.id());
+        parts.node.awake.mark_hibernating(parts.store.id());
     }
 }

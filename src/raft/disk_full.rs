@@ -9,18 +9,18 @@ use crate::ids::PartitionId;
 use crate::sync::Mutex;
 
 /// The disk counts as recovered after this long without a rejected write. One successful write is not enough, because a small write may fit between two large ones that do not.
-const OVER_AFTER: Duration = Duration::from_secs(5);
+const RECOVERED_AFTER: Duration = Duration::from_secs(5);
 
 /// Tracks whether writes are being rejected because the disk is full.
 #[derive(Debug, Default)]
 pub struct DiskFull {
     /// Whether `refusals` is set. Every write reads this flag without taking the lock.
     is_short: AtomicBool,
-    refusals: Mutex<Option<Refusals>>,
+    refusals: Mutex<Option<RejectedWrites>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Refusals {
+struct RejectedWrites {
     first: Instant,
     last: Instant,
     count: u64,
@@ -35,7 +35,7 @@ impl DiskFull {
         let begins = {
             let mut refusals = self.refusals.lock();
             let begins = refusals.is_none();
-            let known = refusals.get_or_insert(Refusals { first: now, last: now, count: 0, goes_on: false });
+            let known = refusals.get_or_insert(RejectedWrites { first: now, last: now, count: 0, goes_on: false });
             (known.last, known.count, known.goes_on) = (now, known.count + 1, false);
             self.is_short.store(true, Ordering::Relaxed);
             begins
@@ -58,17 +58,17 @@ impl DiskFull {
     }
 
     /// Logs once that the disk has recovered, and returns whether this call logged it. Must be called periodically.
-    pub fn look(&self) -> bool {
+    pub fn check_recovered(&self) -> bool {
         if !self.is_short.load(Ordering::Relaxed) {
             return false;
         }
         let over = {
             let mut refusals = self.refusals.lock();
-            let over = refusals.take_if(|known| known.goes_on && known.last.elapsed() >= OVER_AFTER);
+            let over = refusals.take_if(|known| known.goes_on && known.last.elapsed() >= RECOVERED_AFTER);
             self.is_short.store(refusals.is_some(), Ordering::Relaxed);
             over
         };
-        let Some(Refusals { first, last, count, .. }) = over else { return false };
+        let Some(RejectedWrites { first, last, count, .. }) = over else { return false };
         tracing::info!(
             refused = count,
             seconds = (last - first).as_secs(),
@@ -86,16 +86,16 @@ mod tests {
     async fn it_is_over_when_writes_find_room_and_none_was_refused_for_a_while() {
         let room = DiskFull::default();
         room.granted();
-        assert!(!room.look(), "no write has been rejected yet");
+        assert!(!room.check_recovered(), "no write has been rejected yet");
         room.refused(PartitionId::CONTROLLER);
-        tokio::time::advance(OVER_AFTER).await;
-        assert!(!room.look(), "no write has succeeded since the rejection");
+        tokio::time::advance(RECOVERED_AFTER).await;
+        assert!(!room.check_recovered(), "no write has succeeded since the rejection");
         room.granted();
         room.refused(PartitionId::CONTROLLER);
         room.granted();
-        assert!(!room.look(), "a write was just rejected");
-        tokio::time::advance(OVER_AFTER).await;
-        assert!(room.look());
-        assert!(!room.look(), "recovery should be reported only once");
+        assert!(!room.check_recovered(), "a write was just rejected");
+        tokio::time::advance(RECOVERED_AFTER).await;
+        assert!(room.check_recovered());
+        assert!(!room.check_recovered(), "recovery should be reported only once");
     }
 }

@@ -53,12 +53,12 @@ fn new_files_and_cold_reads_wait_for_the_disks_threads_and_a_small_append_does_n
 #[tokio::test]
 async fn a_log_that_was_closed_is_flushed_no_more_and_its_files_may_go() {
     use crate::ids::{LogId, RaftIndex};
-    use crate::log::entry::{Body, NewEntry, RaftEntryKind};
+    use crate::log::entry::{EntryBody, NewEntry, RaftEntryKind};
     let disk = MemDisk::queued();
     let parts = open(&disk, LogConfig::default());
     let flusher = LogFlusher::new(Arc::clone(&parts.flusher), Arc::clone(&parts.log), false, Flaws::NONE);
     let id = LogId { term: Term(1), index: RaftIndex(0) };
-    let body = Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
+    let body = EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
     parts.log.append(&[NewEntry { id, body }]).unwrap();
     let append = || {
         let (tell, told) = std::sync::mpsc::channel();
@@ -78,7 +78,7 @@ async fn a_log_that_was_closed_is_flushed_no_more_and_its_files_may_go() {
 async fn the_states_that_are_kept_of_a_log_with_many_producers_do_not_grow_with_it() {
     const PRODUCERS: i32 = 100;
     let disk = MemDisk::inline();
-    let life = live(&disk).await;
+    let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
     for number in 0..12 * PRODUCERS {
         let mut builder = BatchBuilder::new(Compression::None).producer(Producer {

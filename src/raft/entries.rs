@@ -5,9 +5,9 @@ use std::io;
 use openraft::EntryPayload;
 use openraft::entry::RaftPayload;
 
-use super::types::{Command, Placed, RaftEntry, decode_membership, encode_membership, log_id, raft_log_id};
+use super::types::{Command, ConditionalPayload, RaftEntry, decode_membership, encode_membership, log_id, raft_log_id};
 use crate::ids::{LogId, Offset, ReplicaId};
-use crate::log::entry::{Body, EntrySummary, NewEntry, RaftEntryKind, StoredEntry};
+use crate::log::entry::{EntryBody, EntrySummary, NewEntry, RaftEntryKind, StoredEntry};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 pub(super) fn header(batch: &[u8]) -> io::Result<BatchHeader> {
@@ -37,14 +37,14 @@ pub(super) fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<New
     let body = match entry.payload {
         EntryPayload::Blank => raft_body(RaftEntryKind::Blank, bytes::Bytes::new()),
         EntryPayload::Membership(membership) => raft_body(RaftEntryKind::Membership, encode_membership(&membership)),
-        EntryPayload::Normal(Command::Records(batch) | Command::Replicated(batch)) => Body::Records(batch),
+        EntryPayload::Normal(Command::Records(batch) | Command::Replicated(batch)) => EntryBody::Records(batch),
         EntryPayload::Normal(Command::Machine(command)) => raft_body(RaftEntryKind::Command, command),
         EntryPayload::Normal(Command::Conditional(index, base_offset, placed)) => match placed {
             _ if (index, base_offset) != (id.index, next_offset) => {
                 raft_body(RaftEntryKind::Blank, bytes::Bytes::new())
             }
-            Placed::Records(batch) => Body::Records(batch),
-            Placed::Machine(command) => raft_body(RaftEntryKind::Command, command),
+            ConditionalPayload::Records(batch) => EntryBody::Records(batch),
+            ConditionalPayload::Machine(command) => raft_body(RaftEntryKind::Command, command),
         },
         EntryPayload::Normal(Command::Stored(_)) => {
             return Err(io::Error::other("cannot append an entry that was read back for applying"));
@@ -53,16 +53,16 @@ pub(super) fn new_entry(entry: RaftEntry, next_offset: Offset) -> io::Result<New
     Ok(NewEntry { id, body })
 }
 
-pub(super) fn body_bytes(body: &Body) -> u64 {
+pub(super) fn body_bytes(body: &EntryBody) -> u64 {
     let bytes = match body {
-        Body::Records(batch) => batch.len(),
-        Body::Raft { body, .. } => HEADER_BYTES + body.len(),
+        EntryBody::Records(batch) => batch.len(),
+        EntryBody::Raft { body, .. } => HEADER_BYTES + body.len(),
     };
     u64::try_from(bytes).expect("a length fits")
 }
 
-fn raft_body(kind: RaftEntryKind, body: bytes::Bytes) -> Body {
-    Body::Raft { kind, body }
+fn raft_body(kind: RaftEntryKind, body: bytes::Bytes) -> EntryBody {
+    EntryBody::Raft { kind, body }
 }
 
 pub(super) fn entry(id: LogId, payload: EntryPayload<Command, ReplicaId, ()>) -> RaftEntry {
@@ -83,16 +83,16 @@ pub(super) fn summary_entry(summary: EntrySummary) -> io::Result<RaftEntry> {
 }
 
 pub(super) fn is_lost(stored: &StoredEntry) -> bool {
-    matches!(stored.body, Body::Raft { kind: RaftEntryKind::Lost, .. })
+    matches!(stored.body, EntryBody::Raft { kind: RaftEntryKind::Lost, .. })
 }
 
 pub(super) fn stored_entry(stored: StoredEntry) -> io::Result<RaftEntry> {
     let payload = match stored.body {
-        Body::Records(batch) => EntryPayload::Normal(Command::Records(batch)),
-        Body::Raft { kind: RaftEntryKind::Blank, .. } => EntryPayload::blank(),
-        Body::Raft { kind: RaftEntryKind::Membership, body } => EntryPayload::Membership(decode_membership(&body)?),
-        Body::Raft { kind: RaftEntryKind::Command, body } => EntryPayload::Normal(Command::Machine(body)),
-        Body::Raft { kind: RaftEntryKind::Lost, .. } => {
+        EntryBody::Records(batch) => EntryPayload::Normal(Command::Records(batch)),
+        EntryBody::Raft { kind: RaftEntryKind::Blank, .. } => EntryPayload::blank(),
+        EntryBody::Raft { kind: RaftEntryKind::Membership, body } => EntryPayload::Membership(decode_membership(&body)?),
+        EntryBody::Raft { kind: RaftEntryKind::Command, body } => EntryPayload::Normal(Command::Machine(body)),
+        EntryBody::Raft { kind: RaftEntryKind::Lost, .. } => {
             return Err(io::Error::other(format!("entry {} was lost and cannot be replicated", stored.id)));
         }
     };

@@ -28,7 +28,7 @@ use crate::metrics::Metrics;
 use crate::sync::Mutex;
 
 /// Called once per completed append, with the outcome of the sync that covers it.
-pub type Flushed = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// A fatal storage error. The process exits with code 74 (`EX_IOERR`).
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub type FatalHook = Arc<dyn Fn(Fatal) + Send + Sync>;
 pub const PAGE_CACHE_DIRTY_BYTES_MAX: u64 = 64 << 20;
 
 /// A `flush.ms` of at least this value needs no timer, because housekeeping flushes every log at about this interval.
-const FLUSHED_ANYWAY: Duration = Duration::from_secs(30);
+const HOUSEKEEPING_FLUSH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The number of flushes that one job runs before it requeues itself, so that a busy log cannot monopolize a thread.
 const ROUNDS_PER_JOB: u32 = 4;
@@ -165,7 +165,7 @@ impl Flusher {
 }
 
 /// The appends that a completed flush has made durable, out of those captured before it started.
-enum Covered {
+enum FlushCoverage {
     /// All captured appends that are still in the log. Truncated appends may safely be acknowledged too, because their leader is deposed and a newer leader only receives acknowledgments for entries that it sent itself.
     All,
     /// Only the appends up to this index.
@@ -173,10 +173,10 @@ enum Covered {
 }
 
 /// Appends that are waiting for a sync, each with the index of its last entry.
-type Waiting = VecDeque<(RaftIndex, Flushed)>;
+type Waiting = VecDeque<(RaftIndex, FlushCallback)>;
 
 #[derive(Default)]
-struct Queue {
+struct FlushQueue {
     pending: Waiting,
     /// Set while a flush job for this log is queued or running. There is at most one such job.
     running: bool,
@@ -207,7 +207,7 @@ pub struct LogFlusher {
     flush_records: AtomicU64,
     flush_ms: AtomicU64,
     pub(super) flaws: Flaws,
-    queue: Mutex<Queue>,
+    queue: Mutex<FlushQueue>,
 }
 
 impl LogFlusher {
@@ -245,9 +245,9 @@ impl LogFlusher {
     }
 
     /// Registers an append that ends at index `last`, and calls `done` when it is durable. With page-cache durability, `done` is called immediately unless `must_sync` is set, as it is for membership, blank and command entries.
-    pub fn appended(self: &Arc<Self>, last: RaftIndex, (records, bytes): (u64, u64), must_sync: bool, done: Flushed) {
+    pub fn appended(self: &Arc<Self>, last: RaftIndex, (records, bytes): (u64, u64), must_sync: bool, done: FlushCallback) {
         if self.flusher.is_dead() {
-            return done(Err(dead()));
+            return done(Err(sync_failed_error()));
         }
         let mut queue = self.lock();
         if queue.ended {
@@ -276,7 +276,7 @@ impl LogFlusher {
         if queue.wanted {
             self.start(queue);
         } else {
-            self.flush_in_time(queue);
+            self.start_flush_timer(queue);
         }
         done(Ok(()));
     }
@@ -326,9 +326,9 @@ impl LogFlusher {
     }
 
     /// Starts a `flush.ms` timer that syncs the appends acknowledged from the page cache. One timer per log is enough, because its flush covers all unsynced entries.
-    fn flush_in_time(self: &Arc<Self>, mut queue: crate::sync::MutexGuard<'_, Queue>) {
+    fn start_flush_timer(self: &Arc<Self>, mut queue: crate::sync::MutexGuard<'_, FlushQueue>) {
         let after = Duration::from_millis(self.flush_ms.load(Ordering::Relaxed));
-        if after >= FLUSHED_ANYWAY || std::mem::replace(&mut queue.timed, true) {
+        if after >= HOUSEKEEPING_FLUSH_INTERVAL || std::mem::replace(&mut queue.timed, true) {
             return;
         }
         drop(queue);
@@ -342,11 +342,11 @@ impl LogFlusher {
         }));
     }
 
-    fn lock(&self) -> crate::sync::MutexGuard<'_, Queue> {
+    fn lock(&self) -> crate::sync::MutexGuard<'_, FlushQueue> {
         self.queue.lock()
     }
 
-    fn start(self: &Arc<Self>, mut queue: crate::sync::MutexGuard<'_, Queue>) {
+    fn start(self: &Arc<Self>, mut queue: crate::sync::MutexGuard<'_, FlushQueue>) {
         if queue.running {
             return;
         }
@@ -395,22 +395,22 @@ impl LogFlusher {
         let flushed = outcome.and_then(|()| self.log.end_flush(plan).map_err(io::Error::other));
         // The flush covers less than planned if the log was truncated in the meantime, because the entries that replaced the truncated ones may not be durable.
         let covered = |flushed: Option<LogId>| {
-            if flushed >= Some(upto) { Covered::All } else { Covered::UpTo(flushed.map(|id| id.index)) }
+            if flushed >= Some(upto) { FlushCoverage::All } else { FlushCoverage::UpTo(flushed.map(|id| id.index)) }
         };
         self.acknowledge(waiting, flushed.map(covered), bytes)
     }
 
     /// Reports the outcome of a flush to the waiting appends. Returns whether another flush is needed.
-    fn acknowledge(&self, captured: Waiting, outcome: io::Result<Covered>, dirty: u64) -> bool {
-        let outcome = if self.flusher.is_dead() { Err(dead()) } else { outcome };
+    fn acknowledge(&self, captured: Waiting, outcome: io::Result<FlushCoverage>, dirty: u64) -> bool {
+        let outcome = if self.flusher.is_dead() { Err(sync_failed_error()) } else { outcome };
         let covered = match outcome {
             Ok(covered) => covered,
             Err(error) => return self.fail(captured, &error, dirty),
         };
 
         let is_covered = |index: RaftIndex| match covered {
-            Covered::All => true,
-            Covered::UpTo(end) => Some(index) <= end,
+            FlushCoverage::All => true,
+            FlushCoverage::UpTo(end) => Some(index) <= end,
         };
         let (durable, late): (Waiting, Waiting) = captured.into_iter().partition(|(index, _)| is_covered(*index));
         durable.into_iter().for_each(|(_, done)| done(Ok(())));
@@ -439,7 +439,7 @@ impl LogFlusher {
             });
             (std::mem::take(&mut queue.pending), told)
         };
-        refuse(refused, ended);
+        fail_appends(refused, ended);
         if let Some(told) = told {
             // Nothing is sent on this channel. The sender is dropped when the flush finishes.
             drop(told.await);
@@ -458,7 +458,7 @@ impl LogFlusher {
             (queue.running, queue.flushing) = (false, false);
             (std::mem::take(&mut queue.pending), std::mem::take(&mut queue.flush_waiters))
         };
-        refuse(captured.into_iter().chain(rest), error);
+        fail_appends(captured.into_iter().chain(rest), error);
         drop(told);
         false
     }
@@ -486,7 +486,7 @@ impl DirtyLog for LogFlusher {
         if let Some(plan) = self.log.begin_flush() {
             return Some(Flush { plan, bytes, waiting });
         }
-        if self.acknowledge(waiting, Ok(Covered::All), bytes) {
+        if self.acknowledge(waiting, Ok(FlushCoverage::All), bytes) {
             self.schedule();
         }
         None
@@ -509,28 +509,28 @@ impl DirtyLog for LogFlusher {
     }
 }
 
-fn refuse(waiting: impl IntoIterator<Item = (RaftIndex, Flushed)>, error: impl Fn() -> io::Error) {
+fn fail_appends(waiting: impl IntoIterator<Item = (RaftIndex, FlushCallback)>, error: impl Fn() -> io::Error) {
     waiting.into_iter().for_each(|(_, done)| done(Err(error())));
 }
 
 /// The log was closed before an append was flushed. This is not a storage failure.
 #[derive(Debug, thiserror::Error)]
 #[error("the log is closed")]
-struct Ended;
+struct LogClosed;
 
 fn ended() -> io::Error {
-    io::Error::other(Ended)
+    io::Error::other(LogClosed)
 }
 
 /// Returns whether `error` means that the log was closed before the append was flushed.
-pub(super) fn is_ended(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|cause| cause.is::<Ended>())
+pub(super) fn is_log_closed(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<LogClosed>())
 }
 
-fn dead() -> io::Error {
+fn sync_failed_error() -> io::Error {
     io::Error::other("an earlier sync failed, so writes can no longer be made durable")
 }
 
-#[cfg(all(test, feature = "interleave"))]
+#[cfg(test)]
 #[path = "flusher_interleavings.rs"]
 mod interleavings;

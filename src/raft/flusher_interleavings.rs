@@ -9,8 +9,8 @@ use shuttle::thread;
 use super::*;
 use crate::ids::{LogId, PartitionId, PartitionIndex, Term, TopicId};
 use crate::log::disk::mem_disk::MemDisk;
-use crate::log::entry::{Body, NewEntry, RaftEntryKind};
-use crate::log::{LogConfig, OpenAfter};
+use crate::log::entry::{EntryBody, NewEntry, RaftEntryKind};
+use crate::log::{LogConfig, PreviousShutdown};
 use crate::sync::explore;
 
 const ENTRIES: u64 = 3;
@@ -27,7 +27,7 @@ impl Appender {
         let journal = Journal::create(Arc::clone(&disk)).unwrap();
         let id = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(0) };
         let config = LogConfig { segment_bytes: 1 << 20, ..LogConfig::default() };
-        let (log, _) = Log::open(Arc::clone(&disk), journal, id, config, OpenAfter { clean: false }).unwrap();
+        let (log, _) = Log::open(Arc::clone(&disk), journal, id, config, PreviousShutdown { clean: false }).unwrap();
         let fatal: FatalHook = Arc::new(|fatal| panic!("{}", fatal.reason));
         let flusher = Flusher::new(disk, Arc::new(Metrics::new(&[], &[])), fatal);
         let log = Arc::new(log);
@@ -37,7 +37,7 @@ impl Appender {
     /// Appends an entry as Raft does, and checks that it is durable when it is acknowledged.
     fn append(&self, term: u64, index: u64, told: &Arc<AtomicU64>) {
         let id = LogId { term: Term(term), index: RaftIndex(index) };
-        let body = Body::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
+        let body = EntryBody::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
         self.log.append(&[NewEntry { id, body }]).unwrap();
         let (log, told) = (Arc::clone(&self.log), Arc::clone(told));
         let done = move |outcome: io::Result<()>| {
@@ -70,11 +70,11 @@ fn interleaved_ends_leave_no_flush_behind_that_would_miss_the_files() {
         let (appender, told) = (Appender::new(), Arc::new(AtomicU64::new(0)));
         for index in 0..2 {
             let id = LogId { term: Term(1), index: RaftIndex(index) };
-            let body = Body::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
+            let body = EntryBody::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
             appender.log.append(&[NewEntry { id, body }]).unwrap();
             let told = Arc::clone(&told);
             let done = move |outcome: io::Result<()>| {
-                assert!(outcome.as_ref().map_or_else(is_ended, |()| true), "{outcome:?}");
+                assert!(outcome.as_ref().map_or_else(is_log_closed, |()| true), "{outcome:?}");
                 told.fetch_add(1, Ordering::Relaxed);
             };
             appender.flusher.appended(id.index, (1, 61), false, Box::new(done));
@@ -95,7 +95,7 @@ fn interleaved_truncations_acknowledge_nothing_of_what_came_after() {
         appender.append(1, 0, &told);
         // This entry is truncated below, so its acknowledgment is not checked for durability.
         let id = LogId { term: Term(1), index: RaftIndex(1) };
-        let body = Body::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"taken back") };
+        let body = EntryBody::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"taken back") };
         appender.log.append(&[NewEntry { id, body }]).unwrap();
         appender.flusher.appended(id.index, (1, 61), false, Box::new(|outcome| outcome.unwrap()));
         appender.log.truncate_from(RaftIndex(1)).unwrap();
@@ -111,7 +111,7 @@ fn interleaved_truncations_acknowledge_nothing_of_what_came_after() {
 /// Opens one of the logs that share a write-ahead log.
 fn open_log(disk: &MemDisk, journal: &Arc<Journal>, partition: i32) -> Arc<Log> {
     let id = PartitionId { topic: TopicId([7; 16]), partition: PartitionIndex(partition) };
-    let (disk, how) = (Arc::new(disk.clone()), OpenAfter { clean: false });
+    let (disk, how) = (Arc::new(disk.clone()), PreviousShutdown { clean: false });
     let (log, recovered) = Log::open(disk, Arc::clone(journal), id, LogConfig::default(), how).expect("the log opens");
     assert!(!recovered.forgotten && recovered.damage.is_empty(), "{recovered:?}");
     Arc::new(log)
@@ -122,13 +122,13 @@ fn append_in_order(appender: &Appender, indexes: std::ops::Range<u64>, acked: &A
     let mut last = None;
     for index in indexes {
         let id = LogId { term: Term(1), index: RaftIndex(index) };
-        let body = Body::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
+        let body = EntryBody::Raft { kind: RaftEntryKind::Command, body: bytes::Bytes::from_static(b"an entry") };
         appender.log.append(&[NewEntry { id, body }]).expect("the disk works");
         let (acked, (tell, told)) = (Arc::clone(acked), oneshot::channel::<()>());
         let done = move |outcome: io::Result<()>| {
             match outcome {
                 Ok(()) => assert_eq!(acked.fetch_add(1, Ordering::SeqCst), index, "acknowledgments should be in order"),
-                Err(error) => assert!(is_ended(&error), "{error}"),
+                Err(error) => assert!(is_log_closed(&error), "{error}"),
             }
             drop(tell);
         };
@@ -173,7 +173,7 @@ fn two_logs_through_the_wal() {
     }
     assert_eq!(stayed.load(Ordering::SeqCst), 6);
 
-    disk.set_merciless(true);
+    disk.set_lose_all_unsynced(true);
     let disk = disk.after_power_cut();
     let journal = Journal::open(Arc::new(disk.clone())).expect("the journal should be intact");
     let held = |partition| open_log(&disk, &journal, partition).state().last.map_or(0, |last| last.index.0 + 1);

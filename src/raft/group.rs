@@ -11,9 +11,9 @@ use openraft::raft::Precondition;
 use openraft::vote::RaftLeaderId;
 use openraft::{Instant, ReadPolicy};
 
-use super::applier::{Applier, ApplierConfig, Observer, Snapshots};
+use super::applier::{Applier, ApplierConfig, Observer, SnapshotSource};
 use super::blocking::on_disk;
-use super::core::{Core, Metrics, Parts, Raft, led_term};
+use super::core::{Core, Metrics, CoreParts, Raft, led_term};
 use super::flusher::{Flusher, LogFlusher};
 use super::log_store::LogStore;
 use super::member::GroupMember;
@@ -54,7 +54,7 @@ pub struct GroupConfig {
     /// The observer to notify after entries are applied.
     pub observer: Arc<dyn Observer>,
     /// The policy that selects the checkpoint used as openraft's snapshot.
-    pub snapshots: Snapshots,
+    pub snapshots: SnapshotSource,
     /// The seed of the group's random number generator.
     pub seed: u64,
 }
@@ -97,17 +97,17 @@ pub struct Proposed {
 }
 
 /// Wraps a proposer's callback to guarantee that it is called, even if the Raft core drops it.
-struct Promise<F: FnOnce(Result<Proposed, ProposeError>)>(Option<F>);
+struct CompletionGuard<F: FnOnce(Result<Proposed, ProposeError>)>(Option<F>);
 
-impl<F: FnOnce(Result<Proposed, ProposeError>)> Promise<F> {
-    fn keep(mut self, outcome: Result<Proposed, ProposeError>) {
+impl<F: FnOnce(Result<Proposed, ProposeError>)> CompletionGuard<F> {
+    fn complete(mut self, outcome: Result<Proposed, ProposeError>) {
         if let Some(done) = self.0.take() {
             done(outcome);
         }
     }
 }
 
-impl<F: FnOnce(Result<Proposed, ProposeError>)> Drop for Promise<F> {
+impl<F: FnOnce(Result<Proposed, ProposeError>)> Drop for CompletionGuard<F> {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
             done(Err(ProposeError::Stopped));
@@ -150,7 +150,7 @@ fn is_held_by(metrics: &Metrics, count: usize, index: RaftIndex) -> bool {
 }
 
 /// Returns whether the leader must renew openraft's lease before proposing. openraft rejects proposals once no majority has responded for the lease duration, and an idle group sends no requests that would renew the lease.
-fn must_renew(metrics: &Metrics) -> bool {
+fn must_renew_lease(metrics: &Metrics) -> bool {
     metrics.membership_config.membership().get_joint_config().iter().flatten().any(|voter| *voter != metrics.id)
         && metrics.last_quorum_acked.is_none_or(|acked| acked.into_inner().elapsed() > RENEW_AFTER)
 }
@@ -160,7 +160,7 @@ pub struct Group {
     id: PartitionId,
     me: ReplicaId,
     core: Arc<Core>,
-    parts: Arc<Parts>,
+    parts: Arc<CoreParts>,
     log: Arc<Log>,
     flusher: Arc<LogFlusher>,
     machine: Arc<dyn SharedMachine>,
@@ -170,7 +170,7 @@ pub struct Group {
     seed: u64,
 }
 
-fn changed(error: &openraft::errors::RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {
+fn membership_change_error(error: &openraft::errors::RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {
     use openraft::errors::RaftError;
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ProposeError::NotLeader,
@@ -251,7 +251,7 @@ impl Group {
         let network =
             GroupNetwork::new(Arc::clone(config.node.peers()), Arc::clone(&config.node) as _, id).with_log(&log);
         let (me, machine, order, seed) = (config.me, config.machine, config.order, config.seed);
-        let parts = Arc::new(Parts {
+        let parts = Arc::new(CoreParts {
             me,
             store,
             network,
@@ -275,13 +275,13 @@ impl Group {
     /// Returns whether the Raft core is running or hibernating, as opposed to stopped or failed.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        self.core.is_whole() && self.core.metrics(|metrics| metrics.running_state.is_ok())
+        self.core.is_healthy() && self.core.metrics(|metrics| metrics.running_state.is_ok())
     }
 
     /// Returns whether the Raft core is hibernating.
     #[must_use]
-    pub fn is_resting(&self) -> bool {
-        self.core.is_resting()
+    pub fn is_hibernating(&self) -> bool {
+        self.core.is_hibernating()
     }
 
     /// Returns whether the Raft core was used since the last call. Requests within an open replication session do not count.
@@ -293,8 +293,8 @@ impl Group {
     /// Hibernates the Raft core, unless it has pending work or has been used since [`Group::take_used`]. Returns whether the core was hibernated.
     ///
     /// Do not cancel this future while the group is in use, and do not call this on a leader that was asked to [transfer leadership](Group::transfer).
-    pub async fn rest(&self) -> bool {
-        let rests = self.core.rest(&self.parts).await;
+    pub async fn hibernate(&self) -> bool {
+        let rests = self.core.hibernate(&self.parts).await;
         if rests {
             self.log.shrink();
         }
@@ -321,7 +321,7 @@ impl Group {
 
     /// Transfers leadership to `to`, which takes over once it has caught up. This replica rejects proposals until a new leader is elected. Call [`Node::withdraw`] first, because the other brokers do not elect a leader while this broker claims the group.
     pub async fn transfer(&self, to: ReplicaId) {
-        if self.core.metrics(must_renew) {
+        if self.core.metrics(must_renew_lease) {
             // A follower that was hibernating only takes over after a request has shown that it is caught up.
             self.heartbeat().await;
         }
@@ -344,9 +344,9 @@ impl Group {
     /// # Errors
     /// Fails if this replica is not the leader or another membership change is in progress.
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ProposeError> {
-        let raft = self.renewed().await?;
+        let raft = self.core_with_lease().await?;
         let added = Runtime::scope(self.seed, raft.add_learner(replica, (), false)).await;
-        added.map(drop).map_err(|error| changed(&error))
+        added.map(drop).map_err(|error| membership_change_error(&error))
     }
 
     /// Removes learners from the group.
@@ -355,9 +355,9 @@ impl Group {
     /// Fails if this replica is not the leader or another membership change is in progress.
     pub async fn remove_learners(&self, replicas: BTreeSet<ReplicaId>) -> Result<(), ProposeError> {
         let change = openraft::ChangeMembers::RemoveNodes(replicas);
-        let raft = self.renewed().await?;
+        let raft = self.core_with_lease().await?;
         let removed = Runtime::scope(self.seed, raft.change_membership(change, false)).await;
-        removed.map(drop).map_err(|error| changed(&error))
+        removed.map(drop).map_err(|error| membership_change_error(&error))
     }
 
     /// Replaces the voters, provided that the current membership was set by the entry `at` ([`Members::at`]). This prevents a caller from acting on a stale membership. Former voters become learners.
@@ -365,11 +365,11 @@ impl Group {
     /// # Errors
     /// Fails if this replica is not the leader, the membership has changed, or another membership change is in progress.
     pub async fn change_voters(&self, voters: BTreeSet<ReplicaId>, at: Option<LogId>) -> Result<(), ProposeError> {
-        let raft = self.renewed().await?;
+        let raft = self.core_with_lease().await?;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: at.map(raft_log_id) };
         let change = raft.change_membership_if(voters, true, [unchanged]);
         let changed_to = Runtime::scope(self.seed, change).await;
-        changed_to.map(drop).map_err(|error| changed(&error))
+        changed_to.map(drop).map_err(|error| membership_change_error(&error))
     }
 
     /// Returns the group's members. Only the leader knows their replication progress.
@@ -478,9 +478,9 @@ impl Group {
         command: Command,
         done: impl FnOnce(Result<Proposed, ProposeError>) + Send + 'static,
     ) {
-        let promise = Promise(Some(done));
+        let promise = CompletionGuard(Some(done));
         let responder = Callback::new(move |outcome: openraft::raft::ClientWriteResult<TypeConfig>| {
-            promise.keep(match outcome {
+            promise.complete(match outcome {
                 Ok(written) if written.data.is_blank => Err(ProposeError::NotLeader),
                 Ok(written) => Ok(Proposed { id: log_id(&written.log_id), applied: written.data }),
                 Err(ClientWriteError::ForwardToLeader(_)) => Err(ProposeError::NotLeader),
@@ -489,15 +489,15 @@ impl Group {
         });
 
         // If the core has stopped, the responder is dropped and its `Promise` reports the error to the caller.
-        let Ok(raft) = self.renewed().await else { return };
+        let Ok(raft) = self.core_with_lease().await else { return };
         let leader = leader_id_std::LeaderId::new(term.0, self.me).to_committed();
         drop(raft.write(command).with_leader(leader).responder(responder).await);
     }
 
     /// Returns the core, after renewing the leader's lease with the followers if necessary. A failed renewal is ignored here and surfaces as an error on the next proposal.
-    async fn renewed(&self) -> Result<Arc<Raft>, ProposeError> {
+    async fn core_with_lease(&self) -> Result<Arc<Raft>, ProposeError> {
         let raft = self.core.awake().await.map_err(|_| ProposeError::Stopped)?;
-        if self.core.metrics(must_renew) {
+        if self.core.metrics(must_renew_lease) {
             drop(Runtime::scope(self.seed, Box::pin(raft.ensure_linearizable(ReadPolicy::ReadIndex))).await);
         }
         Ok(raft)

@@ -15,7 +15,7 @@ pub(super) struct Lag {
 
 impl Lag {
     /// Updates the lag of the groups that this broker leads, and drops all other groups.
-    pub(super) fn look<'a>(&mut self, led: impl Iterator<Item = (PartitionId, &'a dyn ReplicaHandle)>) {
+    pub(super) fn update<'a>(&mut self, led: impl Iterator<Item = (PartitionId, &'a dyn ReplicaHandle)>) {
         let looked = led.map(|(group, member)| {
             let mark: Option<RaftIndex> = self.groups.get(&group).and_then(|before| before.last);
             (group, member.behind(mark))

@@ -26,11 +26,11 @@ use super::transport::read_budget;
 use super::types::{
     RaftEntry, RaftLogId, RaftMembership, RaftVote, TypeConfig, decode_vote, encode_vote, log_id, raft_log_id,
 };
-use super::unclean_recovery::{only_voter_membership, vote_alone};
+use super::unclean_recovery::{only_voter_membership, only_voter_vote};
 use crate::flaws::Flaw;
 use crate::ids::{LogId, Offset, PartitionId, RaftIndex, ReplicaId, Term};
 use crate::log::disk::Lane;
-use crate::log::entry::{Body, NewEntry, StoredEntry};
+use crate::log::entry::{EntryBody, NewEntry, StoredEntry};
 use crate::log::journal::Journal;
 use crate::log::{Checkpoint, Log, LogError};
 
@@ -39,11 +39,11 @@ const SUMMARIES_PER_READ: usize = 1024;
 /// The maximum number of bytes per read for replication. openraft has no byte limit of its own.
 const STORED_BYTES_PER_READ: u64 = 2 << 20;
 /// How long a read waits for a corrupt range to be repaired.
-const MEND_PATIENCE: Duration = Duration::from_secs(10);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The retry interval of a read that is waiting for a repair.
-const MEND_LOOK: Duration = Duration::from_millis(10);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the leader waits before retrying a failed read of an entry that a follower needs.
-const SEND_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const UNREADABLE_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// One group's log storage.
 #[derive(Clone)]
@@ -143,7 +143,7 @@ impl LogStore {
             return Ok(());
         }
 
-        let (vote, term) = vote_alone(&self.journal, &self.log, me)?;
+        let (vote, term) = only_voter_vote(&self.journal, &self.log, me)?;
         tracing::error!(partition = %self.id, %me, %last, voters = ?voters, "a group has lost its majority and continues with this replica as its only voter");
         let (done, durable) = tokio::sync::oneshot::channel();
         // Persist the vote first, because the log must not contain a term later than the replica's vote.
@@ -216,14 +216,14 @@ impl LogStore {
     }
 
     /// Waits for a corrupt entry to be repaired, if this log supports online repair. Returning the read error immediately would stop the Raft core.
-    async fn mended(&self, index: RaftIndex) -> io::Result<()> {
-        let until = Instant::now() + MEND_PATIENCE;
+    async fn wait_for_repair(&self, index: RaftIndex) -> io::Result<()> {
+        let until = Instant::now() + REPAIR_TIMEOUT;
         loop {
             let read =
                 self.run_blocking(Lane::Read, move |store| Ok(store.log.summaries(index..index.next(), 1))).await?;
             match read {
-                Err(LogError::Damaged(_)) if self.log.mends_damage() && Instant::now() < until => {
-                    tokio::time::sleep(MEND_LOOK).await;
+                Err(LogError::Damaged(_)) if self.log.repairs_corruption() && Instant::now() < until => {
+                    tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
                 }
                 read => return read.map(drop).map_err(to_io),
             }
@@ -231,8 +231,8 @@ impl LogStore {
     }
 
     /// Reads entries from disk for a follower, subject to the read budget for the follower's broker (`transport::read_budget`). Waits for a corrupt range to be repaired, and returns no entries if it is not repaired in time.
-    async fn read_in_turn(&self, range: std::ops::Range<RaftIndex>) -> io::Result<Vec<StoredEntry>> {
-        let until = Instant::now() + MEND_PATIENCE;
+    async fn read_within_budget(&self, range: std::ops::Range<RaftIndex>) -> io::Result<Vec<StoredEntry>> {
+        let until = Instant::now() + REPAIR_TIMEOUT;
         let mut max_bytes = read_budget::portion(STORED_BYTES_PER_READ);
         loop {
             let committed = self.log.committed().map_or(0, |committed| committed.index.0);
@@ -251,9 +251,9 @@ impl LogStore {
                 }
                 // The first entry alone exceeds the limit, so retry with a budget of that entry's size.
                 Ok(Err(size)) => max_bytes = size,
-                Err(LogError::Damaged(_)) if self.log.mends_damage() && Instant::now() < until => {
+                Err(LogError::Damaged(_)) if self.log.repairs_corruption() && Instant::now() < until => {
                     drop(turn);
-                    tokio::time::sleep(MEND_LOOK).await;
+                    tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
                 }
                 Err(LogError::Damaged(_)) => return Ok(Vec::new()),
                 Err(error) => return Err(to_io(error)),
@@ -262,7 +262,7 @@ impl LogStore {
     }
 
     /// Logs once that a follower needs an entry that this replica cannot read, and delays the next attempt. The follower is stuck until a replica that has the entry becomes the leader, or until the start of the log moves past the entry.
-    async fn cannot_send(&self, index: u64) {
+    async fn report_unreadable_entry(&self, index: u64) {
         if !self.said_unsent.swap(true, Ordering::Relaxed) {
             tracing::error!(
                 partition = %self.id, entry = index, last = ?self.log.state().last,
@@ -270,7 +270,7 @@ impl LogStore {
                 To recover, delete the records up to the lost entry (by retention or kafka-delete-records) and restart this broker"
             );
         }
-        tokio::time::sleep(SEND_AGAIN_AFTER).await;
+        tokio::time::sleep(UNREADABLE_ENTRY_BACKOFF).await;
     }
 
     fn summaries(&self, range: std::ops::Range<u64>) -> io::Result<Vec<RaftEntry>> {
@@ -289,14 +289,14 @@ impl LogStore {
     }
 
     /// Returns entry summaries from the cache if they are recent, and otherwise from disk, waiting for any corruption to be repaired.
-    async fn summaries_mended(&self, range: std::ops::Range<u64>) -> io::Result<Vec<RaftEntry>> {
+    async fn summaries_after_repair(&self, range: std::ops::Range<u64>) -> io::Result<Vec<RaftEntry>> {
         if let Some(found) = self.log.cached_summaries(&(RaftIndex(range.start)..RaftIndex(range.end)), usize::MAX) {
             return found.into_iter().map(summary_entry).collect();
         }
         let wanted = range.clone();
         match self.run_blocking(Lane::Read, move |store| store.summaries(wanted)).await {
-            Err(_) if self.log.mends_damage() => {
-                self.mended(RaftIndex(range.start)).await?;
+            Err(_) if self.log.repairs_corruption() => {
+                self.wait_for_repair(RaftIndex(range.start)).await?;
                 self.run_blocking(Lane::Read, move |store| store.summaries(range)).await
             }
             read => read,
@@ -382,12 +382,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let range = RaftIndex(start)..RaftIndex(end.min(start + ENTRIES_PER_REQUEST));
         let stored = match self.log.cached_entries(&range, STORED_BYTES_PER_READ).map_err(to_io)? {
             Some(stored) => stored,
-            None => self.read_in_turn(range).await?,
+            None => self.read_within_budget(range).await?,
         };
         let there = stored.into_iter().take_while(|entry| !is_lost(entry));
         let entries: Vec<RaftEntry> = there.map(stored_entry).collect::<io::Result<_>>()?;
         if entries.is_empty() {
-            self.cannot_send(start).await;
+            self.report_unreadable_entry(start).await;
         }
         Ok(entries)
     }
@@ -407,7 +407,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 None if range.is_empty() => None,
                 None => {
                     let end = range.end.min(range.start + step);
-                    match store.summaries_mended(range.start..end).await {
+                    match store.summaries_after_repair(range.start..end).await {
                         Ok(entries) => {
                             range.start = end;
                             buffer = entries.into_iter();
@@ -480,13 +480,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .map(|entry| {
                 check_offset(&entry, next_offset)?;
                 let entry = new_entry(entry, next_offset)?;
-                if let Body::Records(batch) = &entry.body {
+                if let EntryBody::Records(batch) = &entry.body {
                     let header = header(batch)?;
                     next_offset = next_offset.plus(i64::from(header.last_offset_delta) + 1);
                     // A transaction would lose atomicity if a power loss dropped its records or its marker from one partition.
                     must_sync |= header.is_transactional();
                 }
-                must_sync |= matches!(entry.body, Body::Raft { .. });
+                must_sync |= matches!(entry.body, EntryBody::Raft { .. });
                 bytes += body_bytes(&entry.body);
                 Ok(entry)
             })
@@ -505,7 +505,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let records = u64::try_from(next_offset.0 - first_offset.0).expect("offsets do not fall");
         let done = Box::new(move |outcome: io::Result<()>| match outcome {
             // The log was closed after the core stopped. Do not pass this on, because openraft would report a storage failure.
-            Err(error) if flusher::is_ended(&error) => {}
+            Err(error) if flusher::is_log_closed(&error) => {}
             outcome => callback.io_completed(outcome),
         });
         self.flusher.appended(last, (records, bytes), must_sync, done);

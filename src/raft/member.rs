@@ -49,7 +49,7 @@ fn standing(metrics: &Metrics, me: ReplicaId) -> ReplicaState {
 
 impl GroupMember {
     /// Returns the current leader's vote if that leader's term is at most `over`, the term whose lease has expired. The leader may be this replica.
-    fn leader_that_is_over(&self, over: Option<Term>) -> Option<RaftVote> {
+    fn expired_leader_vote(&self, over: Option<Term>) -> Option<RaftVote> {
         let vote = self.core.metrics(|metrics| metrics.vote);
         (vote.committed && over.is_some_and(|over| vote.leader_id.term <= over.0)).then_some(vote)
     }
@@ -59,7 +59,7 @@ impl GroupMember {
     }
 
     /// Revokes openraft's lease for a leader that the failure detector considers gone, by sending the core a synthetic leadership transfer from that leader. The core ignores the transfer if it already follows a different leader.
-    async fn give_up(&self, raft: &Raft, leader: Option<RaftVote>) -> Result<(), Stopped> {
+    async fn revoke_leader_lease(&self, raft: &Raft, leader: Option<RaftVote>) -> Result<(), Stopped> {
         match leader.filter(|vote| vote.leader_id.voted_for != self.me) {
             Some(vote) => {
                 let handed_over = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);
@@ -92,7 +92,7 @@ impl ReplicaHandle for GroupMember {
 
     fn standing(&self) -> ReplicaState {
         let standing = self.core.metrics(|metrics| standing(metrics, self.me));
-        ReplicaState { alive: standing.alive && self.core.is_whole(), ..standing }
+        ReplicaState { alive: standing.alive && self.core.is_healthy(), ..standing }
     }
 
     fn has_applied(&self, index: RaftIndex) -> bool {
@@ -128,9 +128,9 @@ impl ReplicaHandle for GroupMember {
     }
 
     fn elect(&self, over: Option<Term>) -> BoxFuture<'_, ()> {
-        let leader = self.leader_that_is_over(over);
+        let leader = self.expired_leader_vote(over);
         let stood = self.on_core(move |raft| async move {
-            self.give_up(&raft, leader).await?;
+            self.revoke_leader_lease(&raft, leader).await?;
             let before = raft.metrics().borrow_watched().vote;
             raft.trigger().elect(true).await?;
             // A pre-vote does not show in the metrics, so the core would look idle. Hold the core so that it cannot hibernate before the responses arrive.
@@ -175,7 +175,7 @@ impl ReplicaHandle for GroupMember {
         pre: bool,
         over: Option<Term>,
     ) -> BoxFuture<'_, Result<VoteResponse<TypeConfig>, String>> {
-        let leader = self.leader_that_is_over(over);
+        let leader = self.expired_leader_vote(over);
         // `give_up` cannot revoke the lease on a replica that still considers itself the leader, so handle that case here.
         if let Some(vote) = leader.filter(|_| self.leads()) {
             if pre {
@@ -188,7 +188,7 @@ impl ReplicaHandle for GroupMember {
             request.leadership_transfer = true;
         }
         self.on_core(move |raft| async move {
-            self.give_up(&raft, leader).await?;
+            self.revoke_leader_lease(&raft, leader).await?;
             let answer = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
             answer.map_err(|error| error.into_fatal().unwrap_or(Stopped::Stopped))
         })

@@ -25,7 +25,7 @@ pub struct Health(AtomicBool);
 impl Health {
     /// Returns `true` if none of the group's tasks has panicked.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         !self.0.load(Ordering::Relaxed)
     }
 
@@ -54,9 +54,9 @@ impl Drop for PanicGuard {
 
 /// The tokio runtime with boxed mpsc channels and deterministic watch channels.
 #[derive(Debug)]
-pub struct Ordered(TokioRuntime);
+pub struct OrderedRuntime(TokioRuntime);
 
-impl AsyncRuntime for Ordered {
+impl AsyncRuntime for OrderedRuntime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
@@ -125,7 +125,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_channels_do_what_openraft_asks() {
-        type Suite = openraft_rt::testing::Suite<Ordered>;
+        type Suite = openraft_rt::testing::Suite<OrderedRuntime>;
         Suite::test_mpsc_recv_empty().await;
         Suite::test_mpsc_recv_channel_closed().await;
         Suite::test_mpsc_weak_sender_wont_prevent_channel_close().await;
@@ -144,13 +144,13 @@ mod tests {
     #[tokio::test]
     async fn a_group_knows_of_a_panic_in_any_of_its_tasks() {
         let health = Arc::new(Health::default());
-        let fails = || Ordered::spawn(async { panic!("a planted bug") });
-        let works = async { Ordered::spawn(async { 7 }).await.unwrap() };
+        let fails = || OrderedRuntime::spawn(async { panic!("a planted bug") });
+        let works = async { OrderedRuntime::spawn(async { 7 }).await.unwrap() };
         assert_eq!(Arc::clone(&health).watch(works).await, 7);
-        assert!(health.is_whole());
+        assert!(health.is_healthy());
         // Panic in a nested task, such as a task that replicates to a follower.
-        let within = async { Ordered::spawn(async move { fails().await }).await.unwrap() };
+        let within = async { OrderedRuntime::spawn(async move { fails().await }).await.unwrap() };
         assert!(Arc::clone(&health).watch(within).await.is_err());
-        assert!(!health.is_whole());
+        assert!(!health.is_healthy());
     }
 }

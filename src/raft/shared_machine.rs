@@ -8,12 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::Offset;
-use crate::machine::transaction_state::TransactionMarks;
-use crate::machine::{Committed, Machine, MachineError};
+use crate::machine::transaction_state::TransactionOffsets;
+use crate::machine::{CommittedEntry, StateMachine, MachineError};
 use crate::sync::Mutex;
 
 /// A state decoded from a snapshot. Calling the closure replaces the state machine's current state with it.
-pub type Restored = Box<dyn FnOnce() + Send>;
+pub type RestoredState = Box<dyn FnOnce() + Send>;
 
 /// A [`Machine`] that a group shares with the code that reads its state.
 pub trait SharedMachine: Send + Sync + 'static {
@@ -21,13 +21,13 @@ pub trait SharedMachine: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the errors of [`Machine::apply`].
-    fn apply(&self, entry: Committed<'_>) -> Result<(), MachineError>;
+    fn apply(&self, entry: CommittedEntry<'_>) -> Result<(), MachineError>;
 
     /// Like [`SharedMachine::apply`], but converts a panic into [`MachineError::Bug`] and leaves the lock usable.
     ///
     /// # Errors
     /// Returns the errors of [`Machine::apply`], or [`MachineError::Bug`] on a panic.
-    fn apply_or_catch(&self, entry: Committed<'_>) -> Result<(), MachineError>;
+    fn apply_or_catch(&self, entry: CommittedEntry<'_>) -> Result<(), MachineError>;
 
     /// Returns whether the state machine needs whole batches rather than only headers. See [`Machine::reads_records`].
     fn reads_records(&self) -> bool;
@@ -36,7 +36,7 @@ pub trait SharedMachine: Send + Sync + 'static {
     fn log_start(&self) -> Offset;
 
     /// Returns [`Machine::log_start`] and [`Machine::transaction_marks`], read under a single lock acquisition.
-    fn marks(&self) -> (Offset, TransactionMarks);
+    fn marks(&self) -> (Offset, TransactionOffsets);
 
     /// Returns the estimated size of a snapshot. See [`Machine::snapshot_size_hint`].
     fn snapshot_size_hint(&self) -> u64;
@@ -48,15 +48,15 @@ pub trait SharedMachine: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the errors of [`Machine::restore`].
-    fn restore(self: Arc<Self>, snapshot: &[u8]) -> Result<Restored, MachineError>;
+    fn restore(self: Arc<Self>, snapshot: &[u8]) -> Result<RestoredState, MachineError>;
 }
 
-impl<M: Machine> SharedMachine for Mutex<M, M::Lock> {
-    fn apply(&self, entry: Committed<'_>) -> Result<(), MachineError> {
+impl<M: StateMachine> SharedMachine for Mutex<M, M::Lock> {
+    fn apply(&self, entry: CommittedEntry<'_>) -> Result<(), MachineError> {
         self.lock().apply(entry)
     }
 
-    fn apply_or_catch(&self, entry: Committed<'_>) -> Result<(), MachineError> {
+    fn apply_or_catch(&self, entry: CommittedEntry<'_>) -> Result<(), MachineError> {
         let mut machine = self.lock();
         catch_unwind(AssertUnwindSafe(|| machine.apply(entry))).unwrap_or(Err(MachineError::Bug))
     }
@@ -69,7 +69,7 @@ impl<M: Machine> SharedMachine for Mutex<M, M::Lock> {
         self.lock().log_start()
     }
 
-    fn marks(&self) -> (Offset, TransactionMarks) {
+    fn marks(&self) -> (Offset, TransactionOffsets) {
         let machine = self.lock();
         (machine.log_start(), machine.transaction_marks())
     }
@@ -83,7 +83,7 @@ impl<M: Machine> SharedMachine for Mutex<M, M::Lock> {
         (machine.snapshot(), machine.log_start())
     }
 
-    fn restore(self: Arc<Self>, snapshot: &[u8]) -> Result<Restored, MachineError> {
+    fn restore(self: Arc<Self>, snapshot: &[u8]) -> Result<RestoredState, MachineError> {
         let machine = M::restore(snapshot)?;
         Ok(Box::new(move || *self.lock() = machine))
     }

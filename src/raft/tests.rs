@@ -12,7 +12,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader, RaftSnapshotBuilder, StorageError};
 
-use super::applier::{AppliedState, Observer, Snapshots};
+use super::applier::{AppliedState, Observer, SnapshotSource};
 use super::flusher::{Flusher, LogFlusher};
 use super::group::{Group, GroupConfig, ProposeError, Proposed};
 use super::log_store::LogStore;
@@ -29,9 +29,9 @@ use crate::ids::{
 use crate::log::disk::Disk;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::journal::Journal;
-use crate::log::{Checkpoint, Log, LogConfig, OpenAfter, Recovered};
-use crate::machine::partition::PartitionMachine;
-use crate::machine::{Committed, Machine, MachineError, Payload};
+use crate::log::{Checkpoint, Log, LogConfig, PreviousShutdown, LogRecoveryReport};
+use crate::machine::partition::PartitionState;
+use crate::machine::{CommittedEntry, StateMachine, MachineError, Payload};
 use crate::metrics::Metrics;
 use crate::net::TokioNetwork;
 use crate::protocol::compression::Compression;
@@ -49,9 +49,9 @@ const ID: PartitionId = PartitionId { topic: TopicId([7; 16]), partition: Partit
 const ME: ReplicaId = ReplicaId { broker: BrokerId(1), incarnation: Incarnation(1) };
 
 #[derive(Default)]
-struct Seen(Mutex<Option<AppliedState>>);
+struct RecordingObserver(Mutex<Option<AppliedState>>);
 
-impl Observer for Seen {
+impl Observer for RecordingObserver {
     fn applied(&self, state: AppliedState) {
         *self.0.lock() = Some(state);
     }
@@ -61,14 +61,14 @@ struct Parts {
     log: Arc<Log>,
     journal: Arc<Journal>,
     flusher: Arc<Flusher>,
-    recovered: Recovered,
+    recovered: LogRecoveryReport,
 }
 
 fn open(disk: &MemDisk, config: LogConfig) -> Parts {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let journal = Journal::open(Arc::clone(&disk)).or_else(|_| Journal::create(Arc::clone(&disk))).unwrap();
     let (log, recovered) =
-        Log::open(Arc::clone(&disk), Arc::clone(&journal), ID, config, OpenAfter { clean: false }).unwrap();
+        Log::open(Arc::clone(&disk), Arc::clone(&journal), ID, config, PreviousShutdown { clean: false }).unwrap();
     let flusher = Flusher::new(disk, Arc::new(Metrics::new(&[], &[])), Arc::new(|fatal| panic!("{fatal:?}")));
     Parts { log: Arc::new(log), journal, flusher, recovered }
 }
@@ -214,25 +214,25 @@ async fn the_log_store_passes_openrafts_own_suite() {
     suite.await.unwrap();
 }
 
-struct Life {
+struct RunningGroup {
     group: Group,
-    machine: Arc<Mutex<PartitionMachine, order::Partition>>,
-    seen: Arc<Seen>,
+    machine: Arc<Mutex<PartitionState, order::Partition>>,
+    seen: Arc<RecordingObserver>,
     journal: Arc<Journal>,
 }
 
-async fn live(disk: &MemDisk) -> Life {
-    live_as(disk, PartitionMachine::default).await
+async fn start_group(disk: &MemDisk) -> RunningGroup {
+    start_group_with(disk, PartitionState::default).await
 }
 
-async fn live_as(disk: &MemDisk, fresh: fn() -> PartitionMachine) -> Life {
+async fn start_group_with(disk: &MemDisk, fresh: fn() -> PartitionState) -> RunningGroup {
     let parts = open(disk, LogConfig { segment_bytes: 2048, ..LogConfig::default() });
     let machine = match &parts.recovered.checkpoint {
-        Some(checkpoint) => PartitionMachine::restore(&checkpoint.machine).unwrap(),
+        Some(checkpoint) => PartitionState::restore(&checkpoint.machine).unwrap(),
         None => fresh(),
     };
     let machine = Arc::new(Mutex::new(machine));
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(RecordingObserver::default());
     let journal = Arc::clone(&parts.journal);
     let group = Group::lead(GroupConfig {
         me: ME,
@@ -246,16 +246,16 @@ async fn live_as(disk: &MemDisk, fresh: fn() -> PartitionMachine) -> Life {
         machine: Arc::clone(&machine) as _,
         checkpoint: parts.recovered.checkpoint,
         observer: Arc::clone(&seen) as _,
-        snapshots: Snapshots::AtLogStart,
+        snapshots: SnapshotSource::AtLogStart,
         seed: 1,
     })
     .await
     .unwrap();
-    Life { group, machine, seen, journal }
+    RunningGroup { group, machine, seen, journal }
 }
 
 /// Bootstraps a single-voter group, or resumes it if it already exists.
-fn found(store: &LogStore, me: ReplicaId) -> io::Result<()> {
+fn bootstrap_single_voter(store: &LogStore, me: ReplicaId) -> io::Result<()> {
     store.bootstrap(me, &BTreeSet::from([me]), None)
 }
 
@@ -270,7 +270,7 @@ fn keyed(key: Option<&str>, text: &str) -> Command {
     Command::Records(builder.build())
 }
 
-async fn propose(life: &Life, term: Term, command: Command) -> Result<Proposed, ProposeError> {
+async fn propose(life: &RunningGroup, term: Term, command: Command) -> Result<Proposed, ProposeError> {
     let (tell, outcome) = tokio::sync::oneshot::channel();
     life.group.propose(term, command, move |result| assert!(tell.send(result).is_ok())).await;
     outcome.await.unwrap()
@@ -282,7 +282,7 @@ async fn a_group_of_one_keeps_what_it_acknowledged_through_kills_and_power_cuts(
     let mut next = 0;
     let mut last_term = Term(0);
     for round in 0..12 {
-        let life = live(&disk).await;
+        let life = start_group(&disk).await;
         let term = life.group.term().unwrap();
         assert!(term > last_term, "each restart should start a new term");
         last_term = term;
@@ -314,7 +314,7 @@ async fn a_group_whose_first_entries_were_lost_while_its_vote_was_kept_is_founde
         let vote = super::types::encode_vote(&RaftVote { leader_id: leader, committed: true });
         parts.journal.put_vote(ID, vote, Box::new(|outcome| outcome.unwrap()));
     }
-    let life = live(&disk.after_power_cut()).await;
+    let life = start_group(&disk.after_power_cut()).await;
     assert_eq!(life.group.term(), Some(Term(2)));
     assert_eq!(propose(&life, Term(2), batch("a")).await.unwrap().applied.base_offset, Offset(0));
 }
@@ -322,7 +322,7 @@ async fn a_group_whose_first_entries_were_lost_while_its_vote_was_kept_is_founde
 #[tokio::test]
 async fn a_proposal_in_a_term_that_is_over_is_refused() {
     let disk = MemDisk::inline();
-    let life = live(&disk).await;
+    let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
     assert_eq!(propose(&life, term.next(), batch("a")).await.unwrap_err(), ProposeError::NotLeader);
     assert_eq!(propose(&life, term, batch("b")).await.unwrap().applied.base_offset, Offset(0));
@@ -330,7 +330,7 @@ async fn a_proposal_in_a_term_that_is_over_is_refused() {
 
 #[tokio::test]
 async fn a_stopped_group_answers_what_it_is_asked() {
-    let life = live(&MemDisk::inline()).await;
+    let life = start_group(&MemDisk::inline()).await;
     let term = life.group.term().unwrap();
     life.group.stop().await;
     assert_eq!(propose(&life, term, batch("a")).await.unwrap_err(), ProposeError::Stopped);
@@ -340,7 +340,7 @@ async fn a_stopped_group_answers_what_it_is_asked() {
 async fn moving_log_start_lets_the_log_be_purged() {
     use crate::machine::partition::Command as PartitionCommand;
     let disk = MemDisk::inline();
-    let life = live(&disk).await;
+    let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
     for _ in 0..40 {
         propose(&life, term, batch(&"y".repeat(300))).await.unwrap();
@@ -360,7 +360,7 @@ async fn moving_log_start_lets_the_log_be_purged() {
     let first = life.group.log().local_log_start_offset();
     assert!(first > Offset(0) && first <= Offset(30), "the log starts at {first} and is purged up to {purged}");
     let disk = disk.crash_process();
-    let again = live(&disk).await;
+    let again = start_group(&disk).await;
     assert_eq!(again.machine.lock().log_start(), Offset(30));
 }
 
@@ -371,7 +371,7 @@ async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_
     let mut disk = MemDisk::inline();
     let (mut snapshots, mut log_bytes, mut number) = (0, 0, 0);
     for round in 0..6 {
-        let life = live_as(&disk, PartitionMachine::coordinator).await;
+        let life = start_group_with(&disk, PartitionState::coordinator).await;
         let term = life.group.term().unwrap();
         let described = || life.journal.group(ID).checkpoint().map(|checkpoint| checkpoint.id);
         let mut last = described();
@@ -397,11 +397,11 @@ async fn a_state_larger_than_segments_is_written_once_for_as_much_log_and_found_
         let values = life.machine.lock().values().unwrap().clone();
         assert!((round == 0 || values.bytes() > 4 * 2048) && values.get(b"key 7").is_some());
         disk = if round % 2 == 0 { disk.crash_process() } else { disk.after_power_cut() };
-        let again = live_as(&disk, PartitionMachine::coordinator).await;
+        let again = start_group_with(&disk, PartitionState::coordinator).await;
         assert_eq!(again.machine.lock().values(), Some(&values), "round {round}");
         disk = disk.crash_process();
     }
-    let life = live_as(&disk, PartitionMachine::coordinator).await;
+    let life = start_group_with(&disk, PartitionState::coordinator).await;
     let (state, kept) = (life.machine.lock().snapshot_size_hint(), life.group.log().segments());
     assert!(
         snapshots >= 2 && snapshots <= 2 * log_bytes / state + 6,
@@ -419,23 +419,23 @@ fn a_log_is_taken_over_by_a_later_incarnation_of_its_only_voter_and_by_no_other_
     let store = LogStore::new(Arc::clone(&parts.log), Arc::clone(&parts.journal), flusher);
     let replica = |broker, incarnation| ReplicaId { broker: BrokerId(broker), incarnation: Incarnation(incarnation) };
     let last = || parts.log.state().last.map(|last| last.index.0);
-    found(&store, replica(1, 5)).unwrap();
-    found(&store, replica(1, 5)).unwrap();
+    bootstrap_single_voter(&store, replica(1, 5)).unwrap();
+    bootstrap_single_voter(&store, replica(1, 5)).unwrap();
     assert_eq!(last(), Some(0), "the initial membership should be written only once");
-    let refused = found(&store, replica(1, 4)).unwrap_err();
+    let refused = bootstrap_single_voter(&store, replica(1, 4)).unwrap_err();
     assert!(refused.to_string().contains("is not a voter"), "{refused}");
-    found(&store, replica(2, 9)).unwrap();
+    bootstrap_single_voter(&store, replica(2, 9)).unwrap();
     assert_eq!(last(), Some(0), "a replica on another broker should wait for the leader");
-    found(&store, replica(1, 6)).unwrap();
-    found(&store, replica(1, 6)).unwrap();
+    bootstrap_single_voter(&store, replica(1, 6)).unwrap();
+    bootstrap_single_voter(&store, replica(1, 6)).unwrap();
     assert_eq!(last(), Some(1));
-    assert!(found(&store, replica(1, 5)).is_err(), "a replaced incarnation should be rejected");
+    assert!(bootstrap_single_voter(&store, replica(1, 5)).is_err(), "a replaced incarnation should be rejected");
 }
 
 #[tokio::test]
 async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
     let disk = MemDisk::inline();
-    let life = live(&disk).await;
+    let life = start_group(&disk).await;
     let term = life.group.term().unwrap();
     let mut next = 0;
     // Write until the last segment, which no checkpoint covers, has several entries.
@@ -451,9 +451,9 @@ async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
     disk.flip_bit(&format!("{dir}/{name}"), 500, 2).unwrap();
     let group = Journal::inspect(&disk).unwrap().remove(&ID).unwrap();
     let examined = crate::log::repair::examine(&disk, &group, ID).unwrap();
-    let lost = examined.behind_checkpoint().expect("the corrupt entry is after the checkpoint").damage.clone();
+    let lost = examined.first_hole_after_checkpoint().expect("the corrupt entry is after the checkpoint").damage.clone();
     examined.apply(&disk).unwrap();
-    let life = live(&disk).await;
+    let life = start_group(&disk).await;
     assert_eq!(life.seen.0.lock().unwrap().next_offset, Offset(next), "{lost}");
     let term = life.group.term().unwrap();
     assert_eq!(propose(&life, term, batch("on")).await.unwrap().applied.base_offset, Offset(next));
@@ -461,12 +461,12 @@ async fn a_group_goes_on_over_entries_that_a_repair_took_out() {
 
 /// A state machine that panics when it applies a command.
 #[derive(Default)]
-struct Buggy(u64);
+struct PanickingMachine(u64);
 
-impl Machine for Buggy {
+impl StateMachine for PanickingMachine {
     type Lock = crate::sync::order::Partition;
 
-    fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError> {
+    fn apply(&mut self, entry: CommittedEntry<'_>) -> Result<(), MachineError> {
         self.0 += 1;
         assert!(!matches!(entry.payload, Payload::Command(_)), "a planted bug");
         Ok(())
@@ -484,7 +484,7 @@ impl Machine for Buggy {
 #[tokio::test]
 async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
     let parts = open(&MemDisk::inline(), LogConfig { segment_bytes: 2048, ..LogConfig::default() });
-    let machine = Arc::new(Mutex::new(Buggy::default()));
+    let machine = Arc::new(Mutex::new(PanickingMachine::default()));
     let group = Group::lead(GroupConfig {
         me: ME,
         initial_voters: BTreeSet::from([ME]),
@@ -496,8 +496,8 @@ async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
         page_cache: false,
         machine: Arc::clone(&machine) as _,
         checkpoint: None,
-        observer: Arc::new(Seen::default()) as _,
-        snapshots: Snapshots::AtLogStart,
+        observer: Arc::new(RecordingObserver::default()) as _,
+        snapshots: SnapshotSource::AtLogStart,
         seed: 1,
     })
     .await
@@ -517,7 +517,7 @@ async fn a_bug_that_an_entry_meets_stops_its_replica_and_nothing_else() {
 #[tokio::test(start_paused = true)]
 async fn a_page_cache_log_is_synced_when_its_topic_says_at_the_latest() {
     use crate::ids::{LogId, RaftIndex};
-    use crate::log::entry::{Body, NewEntry};
+    use crate::log::entry::{EntryBody, NewEntry};
     use tokio::time::{Duration, sleep};
     let mut one = BatchBuilder::new(Compression::None);
     one.push(&NewRecord::default());
@@ -527,7 +527,7 @@ async fn a_page_cache_log_is_synced_when_its_topic_says_at_the_latest() {
     flusher.set_intervals(3, 5000);
     let id = |index| LogId { term: Term(1), index: RaftIndex(index) };
     let is_synced_with = |index| {
-        parts.log.append(&[NewEntry { id: id(index), body: Body::Records(one.clone()) }]).unwrap();
+        parts.log.append(&[NewEntry { id: id(index), body: EntryBody::Records(one.clone()) }]).unwrap();
         flusher.appended(RaftIndex(index), (1, 100), false, Box::new(|outcome| outcome.unwrap()));
         parts.log.state().flushed == Some(id(index))
     };

@@ -21,14 +21,14 @@ pub enum Command {
     /// A state machine command, stored as an entry without records.
     Machine(Bytes),
     /// A command that is only valid at the given index and base offset. If it would land elsewhere, a blank entry is stored instead. That happens when an entry that the command depends on was rejected, or when another entry was appended first.
-    Conditional(RaftIndex, Offset, Placed),
+    Conditional(RaftIndex, Offset, ConditionalPayload),
     /// An entry read back from the log to be applied. Contains the batch header but not the records.
     Stored(Box<EntrySummary>),
 }
 
 /// The payload of a [`Command::Conditional`].
 #[derive(Clone, Debug)]
-pub enum Placed {
+pub enum ConditionalPayload {
     /// A record batch, as in [`Command::Records`].
     Records(Bytes),
     /// A state machine command, as in [`Command::Machine`].
@@ -72,7 +72,7 @@ impl<T: 'static> openraft::raft::responder::Responder<TypeConfig, T> for Callbac
 }
 
 /// The async runtime for openraft: tokio, with the group's seed as the only source of randomness so that simulations are reproducible.
-pub type Runtime = openraft_rt::deterministic_rng::DeterministicRng<super::runtime::Ordered>;
+pub type Runtime = openraft_rt::deterministic_rng::DeterministicRng<super::runtime::OrderedRuntime>;
 
 /// Ottla's openraft type configuration. `leader_id_std` allows only one leader per term, so the term can serve as the Kafka leader epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,7 +147,7 @@ pub fn encode_vote(vote: &RaftVote) -> Bytes {
 /// Returns `InvalidData` if the bytes are not a valid vote. The replica has then lost its vote and must not open its group.
 pub fn decode_vote(mut bytes: &[u8]) -> io::Result<RaftVote> {
     if bytes.len() != 22 || bytes.get_u8() != VOTE_FORMAT {
-        return Err(damaged("vote"));
+        return Err(corrupt_error("vote"));
     }
     let term = bytes.get_u64();
     let voted_for = get_replica(&mut bytes);
@@ -177,7 +177,7 @@ pub fn encode_membership(membership: &RaftMembership) -> Bytes {
 /// Returns `InvalidData` if the bytes are not a valid membership.
 pub fn decode_membership(mut bytes: &[u8]) -> io::Result<RaftMembership> {
     if bytes.is_empty() || bytes.get_u8() != MEMBERSHIP_FORMAT {
-        return Err(damaged("membership"));
+        return Err(corrupt_error("membership"));
     }
     let sets = get_count(&mut bytes)?;
     let mut configs = Vec::new();
@@ -186,29 +186,29 @@ pub fn decode_membership(mut bytes: &[u8]) -> io::Result<RaftMembership> {
     }
     let nodes = get_replicas(&mut bytes)?;
     if !bytes.is_empty() {
-        return Err(damaged("membership"));
+        return Err(corrupt_error("membership"));
     }
     if configs.is_empty() && nodes.is_empty() {
         return Ok(RaftMembership::default());
     }
     let nodes: std::collections::BTreeMap<ReplicaId, ()> = nodes.into_iter().map(|replica| (replica, ())).collect();
-    RaftMembership::new(configs, nodes).map_err(|_| damaged("membership"))
+    RaftMembership::new(configs, nodes).map_err(|_| corrupt_error("membership"))
 }
 
 fn get_replicas(bytes: &mut &[u8]) -> io::Result<BTreeSet<ReplicaId>> {
     let count = get_count(bytes)?;
     if bytes.remaining() < count * 12 {
-        return Err(damaged("membership"));
+        return Err(corrupt_error("membership"));
     }
     Ok((0..count).map(|_| get_replica(bytes)).collect())
 }
 
 fn get_count(bytes: &mut &[u8]) -> io::Result<usize> {
     if bytes.remaining() < 2 {
-        return Err(damaged("membership"));
+        return Err(corrupt_error("membership"));
     }
     let count = usize::from(bytes.get_u16());
-    if count > MEMBERS_MAX { Err(damaged("membership")) } else { Ok(count) }
+    if count > MEMBERS_MAX { Err(corrupt_error("membership")) } else { Ok(count) }
 }
 
 fn put_replica(out: &mut BytesMut, replica: &ReplicaId) {
@@ -220,7 +220,7 @@ fn get_replica(bytes: &mut &[u8]) -> ReplicaId {
     ReplicaId { broker: BrokerId(bytes.get_i32()), incarnation: Incarnation(bytes.get_u64()) }
 }
 
-fn damaged(what: &str) -> io::Error {
+fn corrupt_error(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("stored {what} is corrupt"))
 }
 

@@ -12,20 +12,20 @@ use openraft::impls::leader_id_std;
 use super::applier::decode_stored_membership;
 use super::types::{RaftMembership, RaftVote, decode_membership, decode_vote, encode_membership, encode_vote};
 use crate::ids::{LogId, RaftIndex, ReplicaId, Term};
-use crate::log::entry::{Body, NewEntry, RaftEntryKind};
+use crate::log::entry::{EntryBody, NewEntry, RaftEntryKind};
 use crate::log::journal::Journal;
 use crate::log::{Log, LogError};
 
 /// The number of terms to skip, because the lost majority may have held elections without this replica.
-const TERMS_PASSED_OVER: u64 = 1000;
+const TERMS_SKIPPED: u64 = 1000;
 
 /// Returns the encoded self-vote with which a replica recovers as the only voter, and the vote's term.
-pub(super) fn vote_alone(journal: &Journal, log: &Log, me: ReplicaId) -> io::Result<(Bytes, Term)> {
+pub(super) fn only_voter_vote(journal: &Journal, log: &Log, me: ReplicaId) -> io::Result<(Bytes, Term)> {
     let id = log.id();
     let voted = journal.group(id).vote.map(|vote| decode_vote(&vote)).transpose()?;
     let voted = voted.map_or(0, |vote| vote.leader_id.term);
     let last = log.state().last.map_or(0, |last| last.term.0);
-    let term = voted.max(last) + TERMS_PASSED_OVER;
+    let term = voted.max(last) + TERMS_SKIPPED;
     if Term(term) > Term::MAX {
         return Err(io::Error::other(format!(
             "cannot recover {id}: its term {} is too close to the maximum term",
@@ -37,10 +37,10 @@ pub(super) fn vote_alone(journal: &Journal, log: &Log, me: ReplicaId) -> io::Res
 }
 
 /// Returns the membership entry that makes `me` its group's only voter.
-pub(super) fn only_voter_membership(me: ReplicaId) -> io::Result<Body> {
+pub(super) fn only_voter_membership(me: ReplicaId) -> io::Result<EntryBody> {
     let membership = RaftMembership::new(vec![BTreeSet::from([me])], BTreeMap::from([(me, ())]));
     let body = encode_membership(&membership.map_err(io::Error::other)?);
-    Ok(Body::Raft { kind: RaftEntryKind::Membership, body })
+    Ok(EntryBody::Raft { kind: RaftEntryKind::Membership, body })
 }
 
 /// Decodes the voters of a membership entry. There are two sets during joint consensus.
@@ -69,15 +69,15 @@ pub fn recover_as_only_voter(
     me: ReplicaId,
     commands: Vec<Bytes>,
 ) -> io::Result<LogId> {
-    let (vote, term) = vote_alone(journal, log, me)?;
+    let (vote, term) = only_voter_vote(journal, log, me)?;
     let (tell, done) = std::sync::mpsc::channel();
     // Persist the vote first, because the log must not contain a term later than the replica's vote.
     journal.put_vote(log.id(), vote, Box::new(move |outcome| drop(tell.send(outcome))));
     done.recv().map_err(io::Error::other)??;
 
     let first = log.state().last.map_or(RaftIndex(0), |last| last.index.next());
-    let commands = commands.into_iter().map(|body| Body::Raft { kind: RaftEntryKind::Command, body });
-    let bodies: Vec<Body> = std::iter::once(only_voter_membership(me)?).chain(commands).collect();
+    let commands = commands.into_iter().map(|body| EntryBody::Raft { kind: RaftEntryKind::Command, body });
+    let bodies: Vec<EntryBody> = std::iter::once(only_voter_membership(me)?).chain(commands).collect();
     let entries: Vec<NewEntry> = (first.0..)
         .zip(bodies)
         .map(|(index, body)| NewEntry { id: LogId { term, index: RaftIndex(index) }, body })

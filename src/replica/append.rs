@@ -14,12 +14,12 @@ use crate::protocol::batch::BatchHeader;
 use crate::raft::reserve::Purpose;
 
 /// How often a pending append checks whether the leader still holds its lease.
-const LEASE_LOOK: Duration = Duration::from_millis(100);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A leader that has had no lease for this long is considered partitioned from its followers, which may have elected a new leader.
 const CUT_OFF_AFTER: Duration = Duration::from_millis(400);
 
 /// A batch that has been submitted to its partition and is awaiting its outcome.
-pub struct Appended {
+pub struct PendingAppend {
     replica: Arc<Replica>,
     outcome: oneshot::Receiver<Result<Submitted, SubmitError>>,
     /// When this append first observed that the leader had lost its lease.
@@ -28,7 +28,7 @@ pub struct Appended {
 
 /// The result of waiting for an append's outcome.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Waited {
+pub enum AppendWaitResult {
     /// The append succeeded or failed.
     Outcome(Result<Submitted, SubmitError>),
     /// The leader is partitioned from its followers and cannot commit. The batch may still be committed, and the caller can keep waiting for the outcome.
@@ -39,12 +39,12 @@ pub enum Waited {
 
 impl Replica {
     /// Submits a batch to the partition. `batch` must be one whole v2 batch that has passed all stateless checks. Waits while the queue is full, so that a connection's batches stay in order.
-    pub async fn append(self: &Arc<Self>, batch: Bytes, header: BatchHeader) -> Appended {
+    pub async fn append(self: &Arc<Self>, batch: Bytes, header: BatchHeader) -> PendingAppend {
         self.append_as(batch, header, Admission::Unverified).await
     }
 
     /// Like [`Replica::append`], but for a batch that may belong to a transaction.
-    pub async fn append_as(self: &Arc<Self>, batch: Bytes, header: BatchHeader, admission: Admission) -> Appended {
+    pub async fn append_as(self: &Arc<Self>, batch: Bytes, header: BatchHeader, admission: Admission) -> PendingAppend {
         self.append_for(batch, header, admission, Purpose::Records).await
     }
 
@@ -55,31 +55,31 @@ impl Replica {
         header: BatchHeader,
         admission: Admission,
         purpose: Purpose,
-    ) -> Appended {
+    ) -> PendingAppend {
         let (tell, outcome) = oneshot::channel();
         // The receiver is gone if the client has disconnected.
         let done = Box::new(move |result| drop(tell.send(result)));
         self.submit_for(Submission { batch, header, admission, done }, purpose).await;
-        Appended { replica: Arc::clone(self), outcome, cut_off: None }
+        PendingAppend { replica: Arc::clone(self), outcome, cut_off: None }
     }
 }
 
-impl Appended {
+impl PendingAppend {
     /// Waits for the append's outcome. May be called repeatedly until it returns [`Waited::Outcome`], but not after that.
-    pub async fn outcome(&mut self, deadline: Option<Instant>) -> Waited {
+    pub async fn outcome(&mut self, deadline: Option<Instant>) -> AppendWaitResult {
         loop {
-            let look = Instant::now() + LEASE_LOOK;
+            let look = Instant::now() + LEASE_POLL_INTERVAL;
             let until = deadline.map_or(look, |deadline| deadline.min(look));
             if let Ok(outcome) = timeout_at(until, &mut self.outcome).await {
-                return Waited::Outcome(outcome.unwrap_or(Err(SubmitError::Unknown)));
+                return AppendWaitResult::Outcome(outcome.unwrap_or(Err(SubmitError::Unknown)));
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                return Waited::TimeUp;
+                return AppendWaitResult::TimeUp;
             }
             if self.replica.term().is_some() {
                 self.cut_off = None;
             } else if self.cut_off.get_or_insert_with(Instant::now).elapsed() >= CUT_OFF_AFTER {
-                return Waited::CutOff;
+                return AppendWaitResult::CutOff;
             }
         }
     }

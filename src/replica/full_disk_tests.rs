@@ -13,10 +13,10 @@ use crate::ids::{Offset, PartitionId, Timestamp};
 use crate::log::Log;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::journal::Journal;
-use crate::log::{OpenAfter, ReadError, Reading};
-use crate::machine::Machine;
+use crate::log::{PreviousShutdown, ReadError, LogReadOutcome};
+use crate::machine::StateMachine;
 use crate::machine::partition::Command;
-use crate::machine::partition::PartitionMachine;
+use crate::machine::partition::PartitionState;
 use crate::machine::topic_config::TopicConfig;
 use crate::machine::topic_config::{BrokerValues, Values};
 use crate::metrics::Metrics;
@@ -24,7 +24,7 @@ use crate::net::TokioNetwork;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::compression::Compression;
 use crate::protocol::record::{BatchBuilder, NewRecord};
-use crate::raft::applier::Snapshots;
+use crate::raft::applier::SnapshotSource;
 use crate::raft::{Flusher, GroupConfig};
 use crate::raft::{Node, Peers};
 use crate::sync::Mutex;
@@ -34,7 +34,7 @@ const ID: PartitionId = PartitionId { topic: TopicId([9; 16]), partition: Partit
 pub(crate) const BATCH_BYTES: usize = 20_000;
 const CAPACITY: u64 = 12 << 20;
 
-pub(crate) struct Life {
+pub(crate) struct TestPartition {
     pub(crate) replica: Arc<Replica>,
     disk: MemDisk,
     journal: Arc<Journal>,
@@ -47,19 +47,19 @@ pub(crate) fn config(values: &[(&str, &str)]) -> Arc<TopicConfig> {
     Arc::new(TopicConfig::resolve(&values, BrokerValues { dynamic: &none, dynamic_default: &none, from_file: &none }))
 }
 
-async fn live(disk: MemDisk, config: Arc<TopicConfig>) -> Life {
-    open(disk, config, PartitionMachine::default()).await
+async fn open_partition(disk: MemDisk, config: Arc<TopicConfig>) -> TestPartition {
+    open(disk, config, PartitionState::default()).await
 }
 
 /// Opens a partition. A new partition uses `machine` as its initial state.
-pub(crate) async fn open(disk: MemDisk, config: Arc<TopicConfig>, machine: PartitionMachine) -> Life {
+pub(crate) async fn open(disk: MemDisk, config: Arc<TopicConfig>, machine: PartitionState) -> TestPartition {
     let shared: Arc<dyn crate::log::disk::Disk> = Arc::new(disk.clone());
     let journal = Journal::open(Arc::clone(&shared)).or_else(|_| Journal::create(Arc::clone(&shared))).unwrap();
     let (log, recovered) =
-        Log::open(Arc::clone(&shared), Arc::clone(&journal), ID, log_config(&config), OpenAfter { clean: false })
+        Log::open(Arc::clone(&shared), Arc::clone(&journal), ID, log_config(&config), PreviousShutdown { clean: false })
             .unwrap();
     let machine = match &recovered.checkpoint {
-        Some(checkpoint) => PartitionMachine::restore(&checkpoint.machine).unwrap(),
+        Some(checkpoint) => PartitionState::restore(&checkpoint.machine).unwrap(),
         None => machine,
     };
     let machine = Arc::new(Mutex::new(machine));
@@ -78,12 +78,12 @@ pub(crate) async fn open(disk: MemDisk, config: Arc<TopicConfig>, machine: Parti
         machine: Arc::clone(&machine) as _,
         checkpoint: recovered.checkpoint,
         observer: Arc::clone(&published) as _,
-        snapshots: Snapshots::AtLogStart,
+        snapshots: SnapshotSource::AtLogStart,
         seed: 5,
     };
     let replica = Replica::open(group, machine, config, published, |task| drop(tokio::spawn(task))).await.unwrap();
     replica.serves(replica.group().term());
-    Life { replica, disk, journal }
+    TestPartition { replica, disk, journal }
 }
 
 fn batch(bytes: usize) -> Bytes {
@@ -92,12 +92,12 @@ fn batch(bytes: usize) -> Bytes {
     builder.build()
 }
 
-impl Life {
+impl TestPartition {
     pub(crate) async fn produce(&self) -> Result<Submitted, SubmitError> {
         let batch = batch(BATCH_BYTES);
         let header = BatchHeader::parse(&batch).unwrap();
         match self.replica.append(batch, header).await.outcome(None).await {
-            Waited::Outcome(outcome) => outcome,
+            AppendWaitResult::Outcome(outcome) => outcome,
             other => panic!("{other:?}"),
         }
     }
@@ -117,8 +117,8 @@ impl Life {
     fn read(&self, offset: i64) -> Result<usize, ReadError> {
         let end = self.replica.watermarks().high_watermark;
         match self.replica.log().read(Offset(offset), 1, end)? {
-            Reading::Fetched(fetched) => Ok(fetched.bytes),
-            Reading::NeedsDevice(_) => panic!("a batch that was just written should be cached"),
+            LogReadOutcome::Fetched(fetched) => Ok(fetched.bytes),
+            LogReadOutcome::NeedsDevice(_) => panic!("a batch that was just written should be cached"),
         }
     }
 
@@ -155,7 +155,7 @@ impl Life {
 async fn a_full_disk_refuses_batches_serves_reads_and_recovers_when_retention_may_make_room() {
     for setting in [("retention.bytes", "1000000"), ("retention.ms", "1")] {
         let kept = [("segment.bytes", "1048576"), ("retention.ms", "-1")];
-        let life = live(MemDisk::inline(), config(&kept)).await;
+        let life = open_partition(MemDisk::inline(), config(&kept)).await;
         life.disk.set_capacity(Some(CAPACITY));
         let held = life.fill().await;
         assert!(held > 50, "{held} records");
@@ -176,7 +176,7 @@ async fn a_full_disk_refuses_batches_serves_reads_and_recovers_when_retention_ma
 #[tokio::test]
 async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_and_restarts() {
     let config = config(&[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
-    let life = live(MemDisk::inline(), Arc::clone(&config)).await;
+    let life = open_partition(MemDisk::inline(), Arc::clone(&config)).await;
     for _ in 0..130 {
         life.produce().await.unwrap();
     }
@@ -189,7 +189,7 @@ async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_an
     assert_eq!(life.replica.watermarks().log_start, Offset(19));
     let held = life.replica.watermarks().high_watermark.0;
     // After a restart, the new term starts with a blank entry, which also needs space.
-    let life = live(life.disk.crash_process(), config).await;
+    let life = open_partition(life.disk.crash_process(), config).await;
     assert_eq!(life.fill().await, held);
     assert!(life.read(held - 1).is_ok());
     life.replica.move_log_start(Offset(60)).await.expect("a command should fit in the reserved space");
@@ -203,7 +203,7 @@ async fn a_disk_that_others_have_filled_to_the_last_byte_still_takes_commands_an
 
 #[tokio::test]
 async fn commands_without_end_on_a_full_disk_are_refused_before_raft_sees_them() {
-    let life = live(MemDisk::inline(), config(&[("segment.bytes", "1048576")])).await;
+    let life = open_partition(MemDisk::inline(), config(&[("segment.bytes", "1048576")])).await;
     for _ in 0..5 {
         life.produce().await.unwrap();
     }

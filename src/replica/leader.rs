@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{LogId, Offset, ProducerEpoch, ProducerId, RaftIndex, Term};
-use crate::machine::partition::PartitionMachine;
-use crate::machine::producer_state::{PendingBatches, Refusal, Verdict};
+use crate::machine::partition::PartitionState;
+use crate::machine::producer_state::{PendingBatches, ProducerError, BatchDecision};
 use crate::machine::transaction_state::{Admission, TransactionalProducer};
 use crate::protocol::batch::BatchHeader;
 
@@ -14,11 +14,11 @@ use crate::protocol::batch::BatchHeader;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Propose the batch, which is predicted to land at this position.
-    Propose(Place),
+    Propose(PredictedPosition),
     /// Respond immediately, because the response does not depend on an in-flight entry.
-    Now(Answer),
+    Now(BatchResponse),
     /// Respond once the entry at this index is applied.
-    After(RaftIndex, Answer),
+    After(RaftIndex, BatchResponse),
     /// A proposal has failed, so no decision can be made until [`Leader::is_ready`] returns `true`.
     NotNow,
 }
@@ -38,7 +38,7 @@ pub struct ReplicaProgress {
 
 /// The predicted log position of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct PredictedPosition {
     /// The entry's index.
     pub index: RaftIndex,
     /// The offset of the entry's first record.
@@ -47,18 +47,18 @@ pub struct Place {
 
 /// The response to a batch that is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum BatchResponse {
     /// The batch is an idempotent retry and was already appended at this offset.
     Duplicate(Offset),
     /// The batch is rejected.
-    Refused(Refusal),
+    Refused(ProducerError),
 }
 
 /// The state that a partition leader uses to validate batches ahead of the commit. The caller supplies the committed state and reports the outcome of each proposal.
 #[derive(Debug)]
 pub struct Leader {
     term: Term,
-    next: Place,
+    next: PredictedPosition,
     overlay: PendingBatches,
     /// For each transactional producer with in-flight proposals, its last proposal and its state after that proposal.
     transactional: BTreeMap<ProducerId, (LogId, TransactionalProducer)>,
@@ -69,12 +69,12 @@ pub struct Leader {
     in_flight_bytes: u64,
     poisoned: bool,
     /// For each producer, the earliest batch that was rejected with a retriable error. The producer's later batches must not be accepted until that batch is retried.
-    sent_back: BTreeMap<ProducerId, SentBack>,
+    sent_back: BTreeMap<ProducerId, AwaitedRetry>,
 }
 
 /// A batch that was rejected with a retriable error and is expected to be retried.
 #[derive(Clone, Copy, Debug)]
-struct SentBack {
+struct AwaitedRetry {
     epoch: i16,
     sequence: i32,
     /// How many more of the producer's later batches may be rejected while waiting for this one.
@@ -85,12 +85,12 @@ struct SentBack {
 const WAITS_MAX: u8 = 100;
 
 /// The maximum number of producers tracked in `sent_back`.
-const SENT_BACK_MAX: usize = 10_000;
+const AWAITED_RETRIES_MAX: usize = 10_000;
 
 impl Leader {
     /// Creates a leader for `term` whose next entry lands at `next`. All earlier entries must be applied.
     #[must_use]
-    pub fn new(term: Term, next: Place) -> Self {
+    pub fn new(term: Term, next: PredictedPosition) -> Self {
         Self {
             term,
             next,
@@ -105,17 +105,17 @@ impl Leader {
     }
 
     /// Records that a batch was rejected with a retriable error. The producer will retry it, but its later batches may arrive first. An unknown producer may start at any sequence number, so without this record the leader would accept those batches and leave a gap.
-    pub fn send_back(&mut self, header: &BatchHeader) {
+    pub fn expect_retry(&mut self, header: &BatchHeader) {
         if !header.has_producer() || header.is_control() {
             return;
         }
         let (epoch, sequence) = (header.producer_epoch, header.base_sequence);
-        let new = SentBack { epoch, sequence, waits: WAITS_MAX };
+        let new = AwaitedRetry { epoch, sequence, waits: WAITS_MAX };
         let noted = self.sent_back.entry(ProducerId(header.producer_id)).or_insert(new);
         if epoch > noted.epoch || (epoch == noted.epoch && is_before(sequence, noted.sequence)) {
             *noted = new;
         }
-        if self.sent_back.len() > SENT_BACK_MAX {
+        if self.sent_back.len() > AWAITED_RETRIES_MAX {
             self.sent_back.pop_first();
         }
     }
@@ -123,7 +123,7 @@ impl Leader {
     /// Returns whether a batch must wait for the retry of an earlier batch from the same producer.
     ///
     /// Returning an out-of-order error instead would make the producer bump its epoch and resend stored but unacknowledged batches as new ones. The batch only waits if the rejected batch is exactly the next expected one, because the producer may have dropped any other batch.
-    pub fn comes_too_soon(&mut self, committed: &PartitionMachine, header: &BatchHeader) -> bool {
+    pub fn must_wait_for_retry(&mut self, committed: &PartitionState, header: &BatchHeader) -> bool {
         let producer = ProducerId(header.producer_id);
         let Some(noted) = self.sent_back.get_mut(&producer) else { return false };
         let (epoch, missing) = (noted.epoch, noted.sequence);
@@ -145,7 +145,7 @@ impl Leader {
 
     /// Returns whether an unknown producer starts with a nonzero sequence number. Its earlier batches may have reached this broker before the replica was ready to accept them.
     #[must_use]
-    pub fn begins_in_the_middle(&self, committed: &PartitionMachine, header: &BatchHeader) -> bool {
+    pub fn starts_mid_sequence(&self, committed: &PartitionState, header: &BatchHeader) -> bool {
         header.has_producer()
             && header.base_sequence != 0
             && committed.producers().expected(&self.overlay, ProducerId(header.producer_id)).is_none()
@@ -197,20 +197,20 @@ impl Leader {
         let all_applied = self.is_idle() && progress.applied == progress.last;
         if all_applied {
             let index = progress.last.map_or(RaftIndex(0), |last| last.index.next());
-            self.rebuild(term, Place { index, base_offset: progress.next_offset });
+            self.rebuild(term, PredictedPosition { index, base_offset: progress.next_offset });
         }
         all_applied
     }
 
     /// Decides what to do with a batch that has passed all stateless checks.
     #[must_use]
-    pub fn decide(&self, committed: &PartitionMachine, header: &BatchHeader) -> Decision {
+    pub fn decide(&self, committed: &PartitionState, header: &BatchHeader) -> Decision {
         self.decide_as(committed, header, Admission::Unverified)
     }
 
     /// Like [`Leader::decide`], but for a batch that may belong to a transaction.
     #[must_use]
-    pub fn decide_as(&self, committed: &PartitionMachine, header: &BatchHeader, admission: Admission) -> Decision {
+    pub fn decide_as(&self, committed: &PartitionState, header: &BatchHeader, admission: Admission) -> Decision {
         if self.poisoned {
             return Decision::NotNow;
         }
@@ -218,28 +218,28 @@ impl Leader {
         let producer = ProducerId(header.producer_id);
         let (depends_on, known) = self.transactional(committed, producer);
         if let Some(Err(why)) = known.map(|known| known.check(header, admission)) {
-            return self.answer(depends_on, Answer::Refused(why));
+            return self.answer(depends_on, BatchResponse::Refused(why));
         }
         match admission {
             Admission::Marker(_) | Admission::ForcedAbort(..) => return Decision::Propose(self.next),
-            Admission::Verified { starts_at_zero: true, .. } if self.begins_in_the_middle(committed, header) => {
+            Admission::Verified { starts_at_zero: true, .. } if self.starts_mid_sequence(committed, header) => {
                 let (epoch, got) = (ProducerEpoch(header.producer_epoch), header.base_sequence);
-                return Decision::Now(Answer::Refused(Refusal::NewEpochNotAtZero { producer, epoch, got }));
+                return Decision::Now(BatchResponse::Refused(ProducerError::NewEpochNotAtZero { producer, epoch, got }));
             }
             Admission::Verified { .. } | Admission::Unverified => {}
         }
 
         match committed.producers().decide(&self.overlay, header) {
-            Verdict::Append => Decision::Propose(self.next),
-            Verdict::Duplicate { base_offset, depends_on } => self.answer(depends_on, Answer::Duplicate(base_offset)),
-            Verdict::Refuse { why, depends_on } => self.answer(depends_on, Answer::Refused(why)),
+            BatchDecision::Append => Decision::Propose(self.next),
+            BatchDecision::Duplicate { base_offset, depends_on } => self.answer(depends_on, BatchResponse::Duplicate(base_offset)),
+            BatchDecision::Refuse { why, depends_on } => self.answer(depends_on, BatchResponse::Refused(why)),
         }
     }
 
     /// Returns a transactional producer's last in-flight proposal, if any, and the producer's state including all in-flight proposals.
     fn transactional(
         &self,
-        committed: &PartitionMachine,
+        committed: &PartitionState,
         id: ProducerId,
     ) -> (Option<LogId>, Option<TransactionalProducer>) {
         match self.transactional.get(&id) {
@@ -251,12 +251,12 @@ impl Leader {
     /// Records how the batch about to be proposed changes its producer's transaction state. Does nothing for a non-transactional batch.
     pub fn proposes_in_transaction(
         &mut self,
-        committed: &PartitionMachine,
+        committed: &PartitionState,
         header: &BatchHeader,
         admission: Admission,
     ) {
         if header.is_transactional() {
-            let (id, Place { index, base_offset }) = (ProducerId(header.producer_id), self.next);
+            let (id, PredictedPosition { index, base_offset }) = (ProducerId(header.producer_id), self.next);
             let before = self.transactional(committed, id).1.unwrap_or_default();
             let after = before.after(header, base_offset, admission.marker());
             self.transactional.insert(id, (LogId { term: self.term, index }, after));
@@ -264,7 +264,7 @@ impl Leader {
         }
     }
 
-    fn answer(&self, depends_on: Option<LogId>, answer: Answer) -> Decision {
+    fn answer(&self, depends_on: Option<LogId>, answer: BatchResponse) -> Decision {
         match depends_on {
             // The entry may already be applied. In that case its callback is about to run and will release the response.
             Some(id) if self.in_flight.contains_key(&id.index) => Decision::After(id.index, answer),
@@ -273,7 +273,7 @@ impl Leader {
     }
 
     /// Records that a batch was proposed at the position returned by [`Leader::decide`].
-    pub fn proposed_batch(&mut self, header: &BatchHeader, bytes: u64) -> Place {
+    pub fn proposed_batch(&mut self, header: &BatchHeader, bytes: u64) -> PredictedPosition {
         let place = self.proposed_command(bytes);
         self.overlay.note(LogId { term: self.term, index: place.index }, place.base_offset, header);
         self.next.base_offset = place.base_offset.plus(i64::from(header.last_offset_delta) + 1);
@@ -281,7 +281,7 @@ impl Leader {
     }
 
     /// Records that a command without records was proposed.
-    pub fn proposed_command(&mut self, bytes: u64) -> Place {
+    pub fn proposed_command(&mut self, bytes: u64) -> PredictedPosition {
         let place = self.next;
         self.in_flight.insert(place.index, bytes);
         self.in_flight_bytes += bytes;
@@ -317,7 +317,7 @@ impl Leader {
     ///
     /// # Panics
     /// Panics if a proposal is in flight.
-    pub fn rebuild(&mut self, term: Term, next: Place) {
+    pub fn rebuild(&mut self, term: Term, next: PredictedPosition) {
         assert!(self.in_flight.is_empty(), "overlay-predicts: rebuilt with proposals outstanding");
         let sent_back = std::mem::take(&mut self.sent_back);
         *self = Self { sent_back, ..Self::new(term, next) };

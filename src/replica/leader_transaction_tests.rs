@@ -3,27 +3,27 @@ use bytes::Bytes;
 use super::*;
 use crate::ids::{ProducerIdentity, Timestamp, TransactionNumber};
 use crate::machine::partition::Command;
-use crate::machine::producer_state::Expired;
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::producer_state::ExpiredProducer;
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 use crate::protocol::batch::Attributes;
 use crate::protocol::marker::Marker;
 use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
 
 const PRODUCER: ProducerId = ProducerId(7);
-const ENDED: Answer = Answer::Refused(Refusal::TransactionEnded { producer: PRODUCER });
+const ENDED: BatchResponse = BatchResponse::Refused(ProducerError::TransactionEnded { producer: PRODUCER });
 
 /// A test partition with one record per entry, so that indexes equal offsets.
 struct Partition {
     leader: Leader,
-    machine: PartitionMachine,
-    proposed: Vec<(Place, Bytes)>,
+    machine: PartitionState,
+    proposed: Vec<(PredictedPosition, Bytes)>,
     epoch: i16,
 }
 
 impl Partition {
     fn new() -> Self {
-        let leader = Leader::new(Term(1), Place { index: RaftIndex(0), base_offset: Offset(0) });
-        Self { leader, machine: PartitionMachine::default(), proposed: Vec::new(), epoch: 0 }
+        let leader = Leader::new(Term(1), PredictedPosition { index: RaftIndex(0), base_offset: Offset(0) });
+        Self { leader, machine: PartitionState::default(), proposed: Vec::new(), epoch: 0 }
     }
 
     /// Offers a batch to the leader. Returns `None` if the batch was proposed, and the decision otherwise.
@@ -61,16 +61,16 @@ impl Partition {
         for (place, batch) in self.proposed.drain(..) {
             let header = BatchHeader { base_offset: place.base_offset.0, ..BatchHeader::parse(&batch).unwrap() };
             let payload = Payload::Records { header: &header, batch: Some(&batch) };
-            self.machine.apply(Committed { id: LogId { term: Term(1), index: place.index }, payload }).unwrap();
+            self.machine.apply(CommittedEntry { id: LogId { term: Term(1), index: place.index }, payload }).unwrap();
             self.leader.applied(place.index);
         }
         assert!(self.leader.transactional.is_empty());
-        assert_eq!(PartitionMachine::restore(&self.machine.snapshot()).unwrap(), self.machine);
+        assert_eq!(PartitionState::restore(&self.machine.snapshot()).unwrap(), self.machine);
     }
 
     fn expire(&mut self, last: i64) {
-        let command = Command::ExpireProducers(vec![Expired { producer: PRODUCER, last: Offset(last) }]).encode();
-        self.machine.apply(Committed { id: LogId::default(), payload: Payload::Command(&command) }).unwrap();
+        let command = Command::ExpireProducers(vec![ExpiredProducer { producer: PRODUCER, last: Offset(last) }]).encode();
+        self.machine.apply(CommittedEntry { id: LogId::default(), payload: Payload::Command(&command) }).unwrap();
     }
 }
 
@@ -125,7 +125,7 @@ fn a_new_epoch_does_not_adopt_a_hanging_transaction() {
     partition.epoch = 1;
     assert_eq!(
         partition.records(0, None),
-        Some(Decision::Now(Answer::Refused(Refusal::InTransaction { producer: PRODUCER })))
+        Some(Decision::Now(BatchResponse::Refused(ProducerError::InTransaction { producer: PRODUCER })))
     );
     assert_eq!((partition.abort(1), partition.records(0, Some(1))), (None, None));
 }

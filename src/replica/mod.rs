@@ -18,10 +18,10 @@ pub mod watermarks;
 #[cfg(test)]
 pub(crate) mod full_disk_tests;
 
-pub use append::{Appended, Waited};
+pub use append::{PendingAppend, AppendWaitResult};
 pub use compaction_status::CompactionStatus;
 pub use publisher::Publisher;
-pub use read::{MendPatience, ReadFailure, ReadLimit};
+pub use read::{RepairWait, ReadFailure, ReadLimit};
 pub use set::ReplicaSet;
 pub use state::{Replica, close_log, log_config};
-pub use submission::{Done, Submission, SubmitError, Submitted};
+pub use submission::{SubmitCallback, Submission, SubmitError, Submitted};

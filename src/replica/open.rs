@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::leader::{Leader, Place};
+use super::leader::{Leader, PredictedPosition};
 use super::publisher::Publisher;
 use super::state::{Replica, set_flush_intervals};
 use super::submit;
 use crate::ids::{Offset, RaftIndex, Term};
-use crate::machine::partition::PartitionMachine;
+use crate::machine::partition::PartitionState;
 use crate::machine::topic_config::TopicConfig;
 use crate::net::BoxFuture;
 use crate::raft::{Group, GroupConfig, StartError};
@@ -26,7 +26,7 @@ impl Replica {
     /// Fails if the stored state cannot be used or the Raft core stops.
     pub async fn open(
         group: GroupConfig,
-        machine: Arc<Mutex<PartitionMachine, order::Partition>>,
+        machine: Arc<Mutex<PartitionState, order::Partition>>,
         config: Arc<TopicConfig>,
         published: Arc<Publisher>,
         spawn: impl FnOnce(BoxFuture<'static, ()>),
@@ -35,7 +35,7 @@ impl Replica {
         let coordinates = machine.lock().values().is_some();
         let group = Group::open(group).await?;
 
-        let leader = Arc::new(Mutex::new(Leader::new(Term(0), Place { index: RaftIndex(0), base_offset: Offset(0) })));
+        let leader = Arc::new(Mutex::new(Leader::new(Term(0), PredictedPosition { index: RaftIndex(0), base_offset: Offset(0) })));
         let (requests, queue) = mpsc::channel(SUBMIT_QUEUE);
         let id = group.id();
         set_flush_intervals(&group, &config);

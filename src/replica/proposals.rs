@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::leader::{Answer, Decision, Leader, Place, ReplicaProgress};
+use super::leader::{BatchResponse, Decision, Leader, PredictedPosition, ReplicaProgress};
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{RaftIndex, Term};
-use crate::machine::partition::PartitionMachine;
+use crate::machine::partition::PartitionState;
 use crate::machine::transaction_state::Admission;
 use crate::protocol::batch::BatchHeader;
 use crate::sync::{Mutex, order};
@@ -17,7 +17,7 @@ use crate::sync::{Mutex, order};
 type Parked = BTreeMap<RaftIndex, Vec<Box<dyn FnOnce(bool) + Send>>>;
 
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct ProposalTracker {
     pub(super) leader: Arc<Mutex<Leader, order::Leader>>,
     parked: Arc<Mutex<Parked, order::Parked>>,
     flaws: Flaws,
@@ -25,78 +25,78 @@ pub(super) struct Shared {
 
 /// The action to take for a batch.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum BatchAction {
     /// Propose the batch in this term. It is already recorded as in flight at this position.
-    Propose(Term, Place),
+    Propose(Term, PredictedPosition),
     /// Respond immediately.
-    Answer(Answer),
+    Answer(BatchResponse),
     /// Respond once the proposal at this index is applied or has failed.
-    After(RaftIndex, Answer),
+    After(RaftIndex, BatchResponse),
 }
 
 /// A missing precondition for proposing a batch or command.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Lacks {
+pub(super) enum MissingPrecondition {
     /// This replica is not the leader or cannot make a decision right now. The producer retries.
     Leadership,
     /// This many bytes of disk space must be reserved first.
     Room(u64),
 }
 
-impl Shared {
+impl ProposalTracker {
     pub(super) fn new(leader: Arc<Mutex<Leader, order::Leader>>, flaws: Flaws) -> Self {
         Self { leader, parked: Arc::default(), flaws }
     }
 
     /// Decides what to do with a batch, and records it as in flight if it is to be proposed. `progress` is called under the leader lock. Only a proposed batch needs disk space, so a duplicate gets its response even on a full disk.
-    pub(super) fn take_batch(
+    pub(super) fn admit_batch(
         &self,
         header: &BatchHeader,
         admission: Admission,
         has_room: bool,
         is_new: bool,
-        machine: &Mutex<PartitionMachine, order::Partition>,
+        machine: &Mutex<PartitionState, order::Partition>,
         progress: impl FnOnce() -> ReplicaProgress,
-    ) -> Result<Step, Lacks> {
+    ) -> Result<BatchAction, MissingPrecondition> {
         let bytes = u64::try_from(header.size_bytes()).expect("a length fits");
         let mut leader = self.leader.lock();
         if !leader.is_ready(&progress()) {
-            return Err(Lacks::Leadership);
+            return Err(MissingPrecondition::Leadership);
         }
 
         let machine = machine.lock();
         if !header.is_control()
-            && (leader.comes_too_soon(&machine, header) || (is_new && leader.begins_in_the_middle(&machine, header)))
+            && (leader.must_wait_for_retry(&machine, header) || (is_new && leader.starts_mid_sequence(&machine, header)))
         {
-            return Err(Lacks::Leadership);
+            return Err(MissingPrecondition::Leadership);
         }
 
         match leader.decide_as(&machine, header, admission) {
-            Decision::NotNow => Err(Lacks::Leadership),
-            Decision::Now(answer) => Ok(Step::Answer(answer)),
-            Decision::After(index, answer) => Ok(Step::After(index, answer)),
-            Decision::Propose(_) if !has_room => Err(Lacks::Room(leader.in_flight_bytes() + bytes)),
+            Decision::NotNow => Err(MissingPrecondition::Leadership),
+            Decision::Now(answer) => Ok(BatchAction::Answer(answer)),
+            Decision::After(index, answer) => Ok(BatchAction::After(index, answer)),
+            Decision::Propose(_) if !has_room => Err(MissingPrecondition::Room(leader.in_flight_bytes() + bytes)),
             Decision::Propose(_) => {
                 leader.proposes_in_transaction(&machine, header, admission);
-                Ok(Step::Propose(leader.term(), leader.proposed_batch(header, bytes)))
+                Ok(BatchAction::Propose(leader.term(), leader.proposed_batch(header, bytes)))
             }
         }
     }
 
     /// Like [`Self::take_batch`], but for a command. A command can get space when batches cannot, because it may free space.
-    pub(super) fn take_command(
+    pub(super) fn admit_command(
         &self,
         bytes: u64,
         has_room: bool,
         progress: impl FnOnce() -> ReplicaProgress,
-    ) -> Result<(Term, Place), Lacks> {
+    ) -> Result<(Term, PredictedPosition), MissingPrecondition> {
         let mut leader = self.leader.lock();
         let progress = progress();
         if !leader.is_ready(&progress) {
-            return Err(Lacks::Leadership);
+            return Err(MissingPrecondition::Leadership);
         }
         if !has_room {
-            return Err(Lacks::Room(leader.unappended_bytes(progress.last.map(|last| last.index)) + bytes));
+            return Err(MissingPrecondition::Room(leader.unappended_bytes(progress.last.map(|last| last.index)) + bytes));
         }
         Ok((leader.term(), leader.proposed_command(bytes)))
     }
@@ -106,7 +106,7 @@ impl Shared {
         {
             let mut leader = self.leader.lock();
             if let Some(header) = batch.filter(|_| !applied) {
-                leader.send_back(header);
+                leader.expect_retry(header);
             }
             if applied {
                 leader.applied(index);
@@ -140,6 +140,6 @@ impl Shared {
     }
 }
 
-#[cfg(all(test, feature = "interleave"))]
+#[cfg(test)]
 #[path = "proposals_interleavings.rs"]
 mod interleavings;

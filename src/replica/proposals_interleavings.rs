@@ -7,7 +7,7 @@ use shuttle::thread;
 
 use super::*;
 use crate::ids::{LogId, Offset};
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 use crate::protocol::compression::Compression;
 use crate::protocol::record::{BatchBuilder, NewRecord, Producer};
 use crate::sync::explore;
@@ -24,11 +24,11 @@ fn header(base_sequence: i32) -> BatchHeader {
 /// A fake Raft core. It rejects the first proposal, as a leader without a lease would, and appends and applies the rest.
 struct Core {
     log: Mutex<ReplicaProgress, order::Log>,
-    machine: Mutex<PartitionMachine, order::Partition>,
+    machine: Mutex<PartitionState, order::Partition>,
 }
 
 impl Core {
-    fn run(&self, proposals: &mpsc::Receiver<(Place, BatchHeader)>, shared: &Shared) {
+    fn run(&self, proposals: &mpsc::Receiver<(PredictedPosition, BatchHeader)>, shared: &ProposalTracker) {
         let mut stored = 0;
         for (number, (place, header)) in proposals.iter().enumerate() {
             if number == 0 {
@@ -38,7 +38,7 @@ impl Core {
             let at = {
                 let mut log = self.log.lock();
                 let index = log.last.map_or(RaftIndex(0), |last| last.index.next());
-                let at = Place { index, base_offset: log.next_offset };
+                let at = PredictedPosition { index, base_offset: log.next_offset };
                 log.last = Some(LogId { term: TERM, index });
                 log.next_offset = if at == place { at.base_offset.plus(1) } else { at.base_offset };
                 at
@@ -53,7 +53,7 @@ impl Core {
                 let id = LogId { term: TERM, index: at.index };
                 self.machine
                     .lock()
-                    .apply(Committed { id, payload: Payload::Records { header: &stamped, batch: None } })
+                    .apply(CommittedEntry { id, payload: Payload::Records { header: &stamped, batch: None } })
                     .unwrap();
             }
             {
@@ -69,8 +69,8 @@ impl Core {
 #[test]
 fn interleaved_refusals_leave_no_gap_in_what_a_producer_sent() {
     explore(|| {
-        let start = Place { index: RaftIndex(0), base_offset: Offset(0) };
-        let shared = Shared::new(Arc::new(Mutex::new(Leader::new(TERM, start))), Flaws::NONE);
+        let start = PredictedPosition { index: RaftIndex(0), base_offset: Offset(0) };
+        let shared = ProposalTracker::new(Arc::new(Mutex::new(Leader::new(TERM, start))), Flaws::NONE);
         let progress = ReplicaProgress { term: Some(TERM), last: None, next_offset: Offset(0), applied: None };
         let core = Arc::new(Core { log: Mutex::new(progress), machine: Mutex::default() });
         let (propose, proposals) = mpsc::channel();
@@ -84,19 +84,19 @@ fn interleaved_refusals_leave_no_gap_in_what_a_producer_sent() {
                 let mut has_room = false;
                 let step = loop {
                     let step =
-                        shared.take_batch(&header, Admission::Unverified, has_room, false, &core.machine, || {
+                        shared.admit_batch(&header, Admission::Unverified, has_room, false, &core.machine, || {
                             *core.log.lock()
                         });
-                    if !matches!(step, Err(Lacks::Room(_))) {
+                    if !matches!(step, Err(MissingPrecondition::Room(_))) {
                         break step;
                     }
                     has_room = true;
                 };
                 match step {
-                    Ok(Step::Propose(_, place)) => propose.send((place, header)).unwrap(),
-                    Ok(Step::Answer(Answer::Duplicate(_)) | Step::After(_, Answer::Duplicate(_))) => {}
+                    Ok(BatchAction::Propose(_, place)) => propose.send((place, header)).unwrap(),
+                    Ok(BatchAction::Answer(BatchResponse::Duplicate(_)) | BatchAction::After(_, BatchResponse::Duplicate(_))) => {}
                     Ok(other) => panic!("{other:?}"),
-                    Err(_) => shared.leader.lock().send_back(&header),
+                    Err(_) => shared.leader.lock().expect_retry(&header),
                 }
             }
             thread::yield_now();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-use super::watermarks::Published;
+use super::watermarks::PublishedWatermarks;
 use crate::ids::{PartitionId, ReplicaId, Term};
 use crate::raft::{AppliedState, Node, Observer};
 use crate::sync::Mutex;
@@ -14,7 +14,7 @@ use crate::sync::Mutex;
 /// Publishes the applied state of a partition's Raft group.
 #[derive(Debug)]
 pub struct Publisher {
-    pub(super) marks: Published,
+    pub(super) marks: PublishedWatermarks,
     pub(super) id: PartitionId,
     /// The broker's node, which determines the term in which this replica serves.
     pub(super) node: Arc<Node>,
@@ -32,7 +32,7 @@ impl Publisher {
     pub fn new(id: PartitionId, housekeeping: Arc<Notify>, node: Arc<Node>) -> Arc<Self> {
         // Start with both flags set, because the log start offset may have advanced just before the broker last stopped.
         let (touched, purgeable) = (AtomicBool::new(true), AtomicBool::new(true));
-        let (marks, blank) = (Published::default(), Mutex::default());
+        let (marks, blank) = (PublishedWatermarks::default(), Mutex::default());
         Arc::new(Self { marks, id, node, blank, touched, purgeable, housekeeping })
     }
 

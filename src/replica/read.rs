@@ -10,7 +10,7 @@ use super::watermarks::Watermarks;
 use crate::flaws::Flaw;
 use crate::ids::Offset;
 use crate::log::disk::Lane;
-use crate::log::{Aborted, Fetched, Log, ReadError, Reading};
+use crate::log::{AbortedTxn, FetchedBatches, Log, ReadError, LogReadOutcome};
 use crate::raft::blocking::{DiskStopped, on_disk};
 
 /// How many times a read tries to load a range into the page cache. If the pages are evicted every time, the read copies the range instead.
@@ -18,9 +18,9 @@ const WARM_ATTEMPTS: usize = 4;
 /// The maximum number of bytes that a read copies when it cannot use the page cache.
 const COPY_BYTES_MAX: usize = 1 << 20;
 /// How long a request waits for corruption to be repaired.
-const MEND_PATIENCE: Duration = Duration::from_secs(1);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a waiting request checks whether the repair has finished.
-const MEND_LOOK: Duration = Duration::from_millis(10);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The limits on a single read.
 #[derive(Clone, Copy, Debug)]
@@ -46,11 +46,11 @@ pub enum ReadFailure {
 
 /// The deadline for waiting on repairs, shared by all partitions in a request. The timer starts when the request first hits corruption.
 #[derive(Debug, Default)]
-pub struct MendPatience(Option<Instant>);
+pub struct RepairWait(Option<Instant>);
 
-impl MendPatience {
-    fn lasts(&mut self) -> bool {
-        Instant::now() < *self.0.get_or_insert_with(|| Instant::now() + MEND_PATIENCE)
+impl RepairWait {
+    fn has_time_left(&mut self) -> bool {
+        Instant::now() < *self.0.get_or_insert_with(|| Instant::now() + REPAIR_TIMEOUT)
     }
 }
 
@@ -64,8 +64,8 @@ impl Replica {
         marks: Watermarks,
         offset: Offset,
         limit: ReadLimit,
-        patience: &mut MendPatience,
-    ) -> Result<Fetched, ReadFailure> {
+        patience: &mut RepairWait,
+    ) -> Result<FetchedBatches, ReadFailure> {
         loop {
             let swaps = self.log().cleaned().swaps;
             match self.read_once(marks, offset, limit, patience).await {
@@ -81,31 +81,31 @@ impl Replica {
         marks: Watermarks,
         offset: Offset,
         limit: ReadLimit,
-        patience: &mut MendPatience,
-    ) -> Result<Fetched, ReadFailure> {
+        patience: &mut RepairWait,
+    ) -> Result<FetchedBatches, ReadFailure> {
         let end = marks.high_watermark;
         if offset >= end || (limit.bytes == 0 && !limit.whole_first) {
-            return Ok(Fetched::default());
+            return Ok(FetchedBatches::default());
         }
 
         let log = self.log();
         let mut attempts = 0;
         let fetched = loop {
             match log.read_as(offset, limit.bytes, end, limit.is_copied) {
-                Err(ReadError::Corrupt(_)) if patience.lasts() && log.mends_damage() => {
+                Err(ReadError::Corrupt(_)) if patience.has_time_left() && log.repairs_corruption() => {
                     // This read is only done to report the corruption, which triggers the repair.
                     drop(copy(log, offset, 1, end).await?);
-                    tokio::time::sleep(MEND_LOOK).await;
+                    tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
                     attempts = 0;
                     continue;
                 }
-                Ok(Reading::Fetched(fetched)) => break fetched,
-                Ok(Reading::NeedsDevice(cold)) if attempts < WARM_ATTEMPTS => {
+                Ok(LogReadOutcome::Fetched(fetched)) => break fetched,
+                Ok(LogReadOutcome::NeedsDevice(cold)) if attempts < WARM_ATTEMPTS => {
                     let warming = Arc::clone(log);
                     // `warm` reports any corruption itself, which triggers the repair.
                     drop(on_disk(&log.disk(), Lane::Read, move || warming.warm(cold)).await??);
                 }
-                Ok(Reading::NeedsDevice(_)) => {
+                Ok(LogReadOutcome::NeedsDevice(_)) => {
                     break copy(log, offset, limit.bytes.min(COPY_BYTES_MAX), end).await??;
                 }
                 Err(error) => return Err(error.into()),
@@ -114,7 +114,7 @@ impl Replica {
         };
 
         let fits = limit.whole_first || fetched.bytes <= limit.bytes;
-        Ok(if fits { fetched } else { Fetched::default() })
+        Ok(if fits { fetched } else { FetchedBatches::default() })
     }
 
     /// Like [`Replica::read`], but stops at the last stable offset. Also returns the aborted transactions that the consumer must skip.
@@ -126,8 +126,8 @@ impl Replica {
         marks: Watermarks,
         offset: Offset,
         limit: ReadLimit,
-        patience: &mut MendPatience,
-    ) -> Result<(Fetched, Vec<Aborted>), ReadFailure> {
+        patience: &mut RepairWait,
+    ) -> Result<(FetchedBatches, Vec<AbortedTxn>), ReadFailure> {
         let stable = Watermarks { high_watermark: marks.last_stable(), ..marks };
         loop {
             let cleaned = self.log().cleaned();
@@ -146,8 +146,8 @@ impl Replica {
         &self,
         marks: Watermarks,
         range: Range<Offset>,
-        patience: &mut MendPatience,
-    ) -> Result<Vec<Aborted>, ReadFailure> {
+        patience: &mut RepairWait,
+    ) -> Result<Vec<AbortedTxn>, ReadFailure> {
         if range.is_empty() || marks.transactions.last_abort < Some(range.start) {
             return Ok(Vec::new());
         }
@@ -158,8 +158,8 @@ impl Replica {
         loop {
             let (log, range) = (Arc::clone(self.log()), range.clone());
             match on_disk(&log.disk(), Lane::Read, move || log.aborted(&range, marks.high_watermark)).await? {
-                Err(ReadError::Corrupt(_)) if patience.lasts() && self.log().mends_damage() => {
-                    tokio::time::sleep(MEND_LOOK).await
+                Err(ReadError::Corrupt(_)) if patience.has_time_left() && self.log().repairs_corruption() => {
+                    tokio::time::sleep(REPAIR_POLL_INTERVAL).await
                 }
                 aborted => return Ok(aborted?),
             }
@@ -172,7 +172,7 @@ async fn copy(
     offset: Offset,
     max_bytes: usize,
     end: Offset,
-) -> Result<Result<Fetched, ReadError>, DiskStopped> {
+) -> Result<Result<FetchedBatches, ReadError>, DiskStopped> {
     let copied = Arc::clone(log);
     on_disk(&log.disk(), Lane::Read, move || copied.read_copy(offset, max_bytes, end)).await
 }

@@ -1,16 +1,16 @@
 use super::*;
 use crate::log::disk::Disk;
 use crate::log::disk::mem_disk::MemDisk;
-use crate::log::{Damage, DamageHandler, directory};
-use crate::machine::partition::PartitionMachine;
-use crate::replica::full_disk_tests::{BATCH_BYTES, Life, config, open};
+use crate::log::{CorruptRange, CorruptionHandler, directory};
+use crate::machine::partition::PartitionState;
+use crate::replica::full_disk_tests::{BATCH_BYTES, TestPartition, config, open};
 
 const ALL: ReadLimit = ReadLimit { bytes: 1 << 20, whole_first: true, is_copied: false };
 
 /// Creates a partition with five single-record batches and evicts its only segment from the page cache. Also returns the disk and the segment's path.
-async fn cold() -> (Life, MemDisk, String) {
+async fn cold() -> (TestPartition, MemDisk, String) {
     let disk = MemDisk::inline();
-    let life = open(disk.clone(), config(&[]), PartitionMachine::default()).await;
+    let life = open(disk.clone(), config(&[]), PartitionState::default()).await;
     for _ in 0..5 {
         life.produce().await.unwrap();
     }
@@ -26,9 +26,9 @@ async fn a_read_fetches_from_the_device_what_its_watermarks_and_limit_allow() {
     let (life, ..) = cold().await;
     let marks = life.replica.watermarks();
     let at_once = life.replica.log().read(Offset(2), 1, marks.high_watermark).unwrap();
-    assert!(matches!(at_once, Reading::NeedsDevice(_)), "the segment should not be cached");
+    assert!(matches!(at_once, LogReadOutcome::NeedsDevice(_)), "the segment should not be cached");
     let read = async |marks, limit| {
-        let fetched = life.replica.read(marks, Offset(2), limit, &mut MendPatience::default()).await.unwrap();
+        let fetched = life.replica.read(marks, Offset(2), limit, &mut RepairWait::default()).await.unwrap();
         (fetched.next_offset.0, fetched.bytes)
     };
     let (next, bytes) = read(marks, ALL).await;
@@ -38,10 +38,10 @@ async fn a_read_fetches_from_the_device_what_its_watermarks_and_limit_allow() {
     assert_eq!(read(marks, ReadLimit { bytes: 1, whole_first: false, is_copied: false }).await, (0, 0));
 }
 
-struct NeverDone;
+struct StalledRepair;
 
-impl DamageHandler for NeverDone {
-    fn found(&self, _: &Damage) {}
+impl CorruptionHandler for StalledRepair {
+    fn found(&self, _: &CorruptRange) {}
 
     fn remains(&self) {}
 
@@ -57,8 +57,8 @@ async fn a_request_waits_once_for_all_the_damage_that_it_meets() {
         let middle = (2 * offset + 1) * BATCH_BYTES / 2;
         disk.flip_bit(&path, u64::try_from(middle).unwrap(), 1).unwrap();
     }
-    life.replica.log().set_damage_handler(Box::new(NeverDone));
-    let mut patience = MendPatience::default();
+    life.replica.log().set_damage_handler(Box::new(StalledRepair));
+    let mut patience = RepairWait::default();
     for (offset, waits) in [(0, false), (2, true), (4, false)] {
         let began = Instant::now();
         let read = life.replica.read(life.replica.watermarks(), Offset(offset), ALL, &mut patience).await;
@@ -67,6 +67,6 @@ async fn a_request_waits_once_for_all_the_damage_that_it_meets() {
             Err(ReadFailure::Log(ReadError::Corrupt(damage))) => assert_eq!(damage.offsets.start, Offset(offset)),
             Err(other) => panic!("{other}"),
         }
-        assert_eq!(began.elapsed() >= MEND_PATIENCE, waits, "at {offset}: {:?}", began.elapsed());
+        assert_eq!(began.elapsed() >= REPAIR_TIMEOUT, waits, "at {offset}: {:?}", began.elapsed());
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::state::Replica;
 use crate::ids::PartitionId;
-use crate::machine::controller::Scope;
+use crate::machine::controller::PartitionScope;
 use crate::sync::RwLock;
 
 /// A partition hosted on this broker.
@@ -72,7 +72,7 @@ impl ReplicaSet {
 
     /// Returns the ids of the hosted partitions in `scope`, in order.
     #[must_use]
-    pub fn ids_in(&self, scope: &Scope) -> Vec<PartitionId> {
+    pub fn ids_in(&self, scope: &PartitionScope) -> Vec<PartitionId> {
         scope.of(&self.read().held).map(|(id, _)| id).collect()
     }
 

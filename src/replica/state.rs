@@ -14,15 +14,15 @@ use super::submission::{Request, Submission, SubmitError};
 use super::watermarks::{self, Watermarks};
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{Offset, PartitionId, ProducerId, Term, Timestamp};
-use crate::log::cleaned::Cleaning;
+use crate::log::cleaned::CompactionTarget;
 use crate::log::disk::Lane;
 use crate::log::retention::{NewLogStart, new_log_start};
 use crate::log::{Log, LogConfig, LogError, SegmentInfo};
-use crate::machine::partition::{Command, PartitionMachine};
-use crate::machine::producer_state::Expired;
+use crate::machine::partition::{Command, PartitionState};
+use crate::machine::producer_state::ExpiredProducer;
 use crate::machine::topic_config::{Durability, TopicConfig};
 use crate::machine::transaction_state::TransactionalProducer;
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 use crate::protocol::batch::BatchHeader;
 use crate::raft::blocking::on_disk;
 use crate::raft::reserve::Purpose;
@@ -37,7 +37,7 @@ pub struct Replica {
     pub(super) id: PartitionId,
     pub(super) opened: Instant,
     pub(super) group: Group,
-    pub(super) machine: Arc<Mutex<PartitionMachine, order::Partition>>,
+    pub(super) machine: Arc<Mutex<PartitionState, order::Partition>>,
     pub(super) published: Arc<Publisher>,
     pub(super) requests: mpsc::Sender<Request>,
     pub(super) leader: Arc<Mutex<Leader, order::Leader>>,
@@ -88,7 +88,7 @@ impl Replica {
 
     /// Returns the partition's state machine.
     #[must_use]
-    pub fn machine(&self) -> &Arc<Mutex<PartitionMachine, order::Partition>> {
+    pub fn machine(&self) -> &Arc<Mutex<PartitionState, order::Partition>> {
         &self.machine
     }
 
@@ -129,8 +129,8 @@ impl Replica {
     }
 
     /// Records that a batch was rejected with a retriable error before it reached the leader task. Until that batch is retried, the producer's later batches are neither accepted nor rejected as out of order.
-    pub fn send_back(&self, header: &BatchHeader) {
-        self.leader.lock().send_back(header);
+    pub fn expect_retry(&self, header: &BatchHeader) {
+        self.leader.lock().expect_retry(header);
     }
 
     /// Returns whether the replica was opened very recently in a multi-broker cluster. The replica has no record of batches that were rejected before it opened.
@@ -167,7 +167,7 @@ impl Replica {
         let (what, id) = (Command::LogStart(offset).encode(), self.log().state().last.unwrap_or_default());
         let log_start = {
             let mut machine = self.machine.lock();
-            machine.apply(Committed { id, payload: Payload::Command(&what) }).map(|()| machine.log_start())
+            machine.apply(CommittedEntry { id, payload: Payload::Command(&what) }).map(|()| machine.log_start())
         };
         if let Ok(log_start) = log_start {
             self.published.marks.update(|marks| marks.log_start = log_start.max(marks.log_start));
@@ -203,7 +203,7 @@ impl Replica {
     ///
     /// # Errors
     /// Fails if this replica is not the leader, the disk is full, or the outcome is unknown.
-    pub async fn expire_producers(&self, expired: Vec<Expired>) -> Result<(), SubmitError> {
+    pub async fn expire_producers(&self, expired: Vec<ExpiredProducer>) -> Result<(), SubmitError> {
         self.command(Command::ExpireProducers(expired).encode()).await
     }
 
@@ -253,7 +253,7 @@ impl Replica {
 
     /// Returns the most recently committed compaction pass.
     #[must_use]
-    pub fn cleaning(&self) -> Cleaning {
+    pub fn cleaning(&self) -> CompactionTarget {
         self.machine.lock().compaction().cleaning()
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::ids::{Offset, PartitionId};
-use crate::machine::producer_state::Refusal;
+use crate::machine::producer_state::ProducerError;
 use crate::machine::transaction_state::Admission;
 use crate::protocol::batch::BatchHeader;
 use crate::raft::reserve::Purpose;
@@ -17,11 +17,11 @@ pub struct Submission {
     /// The batch's transaction verification status, or the marker that it contains.
     pub admission: Admission,
     /// Called once with the outcome, as soon as it is safe to respond to the client.
-    pub done: Done,
+    pub done: SubmitCallback,
 }
 
 /// Receives the outcome of a submission.
-pub type Done = Box<dyn FnOnce(Result<Submitted, SubmitError>) + Send>;
+pub type SubmitCallback = Box<dyn FnOnce(Result<Submitted, SubmitError>) + Send>;
 
 /// A batch that is committed with the durability configured for its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum SubmitError {
     StorageFull(PartitionId),
     /// The batch failed validation against the producer's state.
     #[error("{0:?}")]
-    Refused(Refusal),
+    Refused(ProducerError),
     /// The batch may or may not be committed.
     #[error("it is unknown whether the batch was committed")]
     Unknown,

@@ -4,15 +4,15 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::mpsc;
 
-use super::leader::{Answer, Leader, Place, ReplicaProgress};
-use super::proposals::{Lacks, Shared, Step};
+use super::leader::{BatchResponse, Leader, PredictedPosition, ReplicaProgress};
+use super::proposals::{MissingPrecondition, ProposalTracker, BatchAction};
 use super::state::Replica;
-use super::submission::{Done, Request, Submission, SubmitError, Submitted};
+use super::submission::{SubmitCallback, Request, Submission, SubmitError, Submitted};
 use crate::flaws::{Flaw, Flaws};
 use crate::log::LogError;
 use crate::protocol::batch::HEADER_BYTES;
 use crate::raft::reserve::{Purpose, reserve};
-use crate::raft::types::Placed;
+use crate::raft::types::ConditionalPayload;
 use crate::raft::{Command, ProposeError};
 use crate::sync::{Mutex, order};
 
@@ -23,7 +23,7 @@ pub(super) async fn run(
     flaws: Flaws,
     mut queue: mpsc::Receiver<Request>,
 ) {
-    let shared = Shared::new(Arc::clone(&leader), flaws);
+    let shared = ProposalTracker::new(Arc::clone(&leader), flaws);
     while let Some(request) = queue.recv().await {
         let Some(replica) = replica.upgrade() else { return };
 
@@ -56,46 +56,46 @@ fn progress(replica: &Replica) -> ReplicaProgress {
 }
 
 /// Runs `step`, reserving disk space and retrying if the step needs space. Space must be reserved before Raft sees the entry, because a failed append stops the Raft core.
-async fn with_room<T>(
+async fn with_reserved_space<T>(
     replica: &Replica,
     what: Purpose,
-    mut step: impl FnMut(bool) -> Result<T, Lacks>,
+    mut step: impl FnMut(bool) -> Result<T, MissingPrecondition>,
 ) -> Result<T, SubmitError> {
     let mut has_room = false;
     loop {
         match step(has_room) {
             Ok(taken) => return Ok(taken),
-            Err(Lacks::Leadership) => return Err(SubmitError::NotLeader),
+            Err(MissingPrecondition::Leadership) => return Err(SubmitError::NotLeader),
             // Reject a batch that cannot reach a majority. Otherwise transaction markers and deletions would be stuck behind it.
-            Err(Lacks::Room(_)) if what == Purpose::Records && replica.has_full_followers() => {
+            Err(MissingPrecondition::Room(_)) if what == Purpose::Records && replica.has_full_followers() => {
                 return Err(SubmitError::StorageFull(replica.id));
             }
-            Err(Lacks::Room(bytes)) => check_reserved(replica, reserve(replica.log(), bytes, what).await)?,
+            Err(MissingPrecondition::Room(bytes)) => check_reserved(replica, reserve(replica.log(), bytes, what).await)?,
         }
         has_room = true;
     }
 }
 
-async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submission, purpose: Purpose) {
+async fn propose_batch(replica: &Replica, shared: &ProposalTracker, submission: Submission, purpose: Purpose) {
     let Submission { batch, header, admission, done } = submission;
     // A marker that ends an open transaction may use the reserve on a full disk, because consumers are waiting for it. Such markers are few, since no new transaction can start on a full disk.
     let ended = admission.marker().and_then(|marker| replica.transactional_producer(marker.producer.id)?.open);
     let purpose = if ended.is_some() { Purpose::Commands } else { purpose };
 
     let (machine, is_new) = (replica.machine(), replica.is_new());
-    let step = |has_room| shared.take_batch(&header, admission, has_room, is_new, machine, || progress(replica));
-    match with_room(replica, purpose, step).await {
+    let step = |has_room| shared.admit_batch(&header, admission, has_room, is_new, machine, || progress(replica));
+    match with_reserved_space(replica, purpose, step).await {
         Err(error) => {
-            shared.leader.lock().send_back(&header);
+            shared.leader.lock().expect_retry(&header);
             done(Err(error));
         }
         // Without a lease this leader may be deposed, and could reject a batch that the current leader would accept.
-        Ok(Step::Answer(Answer::Refused(_))) if replica.term().is_none() => done(Err(SubmitError::NotLeader)),
-        Ok(Step::Answer(answer)) => done(answered(answer)),
-        Ok(Step::After(index, answer)) => shared.park(index, move |applied| {
-            done(if applied { answered(answer) } else { Err(SubmitError::NotLeader) });
+        Ok(BatchAction::Answer(BatchResponse::Refused(_))) if replica.term().is_none() => done(Err(SubmitError::NotLeader)),
+        Ok(BatchAction::Answer(answer)) => done(to_submit_result(answer)),
+        Ok(BatchAction::After(index, answer)) => shared.park(index, move |applied| {
+            done(if applied { to_submit_result(answer) } else { Err(SubmitError::NotLeader) });
         }),
-        Ok(Step::Propose(term, place)) => {
+        Ok(BatchAction::Propose(term, place)) => {
             if purpose == Purpose::Records {
                 replica.flusher.room.granted();
             }
@@ -116,14 +116,14 @@ async fn propose_batch(replica: &Replica, shared: &Shared, submission: Submissio
             // The decision is only valid at the predicted position. At any other position, a blank entry is stored instead of the batch.
             replica
                 .group
-                .propose(term, Command::Conditional(place.index, place.base_offset, Placed::Records(batch)), ended)
+                .propose(term, Command::Conditional(place.index, place.base_offset, ConditionalPayload::Records(batch)), ended)
                 .await;
         }
     }
 }
 
 /// Returns the completion callback unchanged, unless the `AckBeforeMajority` bug is planted, which acknowledges the batch immediately.
-fn acknowledged_first(replica: &Replica, done: Done, place: Place) -> Done {
+fn acknowledged_first(replica: &Replica, done: SubmitCallback, place: PredictedPosition) -> SubmitCallback {
     if !replica.flaws.has(Flaw::AckBeforeMajority) {
         return done;
     }
@@ -140,22 +140,22 @@ impl From<ProposeError> for SubmitError {
     }
 }
 
-fn answered(answer: Answer) -> Result<Submitted, SubmitError> {
+fn to_submit_result(answer: BatchResponse) -> Result<Submitted, SubmitError> {
     match answer {
-        Answer::Duplicate(base_offset) => Ok(Submitted { base_offset, duplicate: true }),
-        Answer::Refused(refusal) => Err(SubmitError::Refused(refusal)),
+        BatchResponse::Duplicate(base_offset) => Ok(Submitted { base_offset, duplicate: true }),
+        BatchResponse::Refused(refusal) => Err(SubmitError::Refused(refusal)),
     }
 }
 
 async fn propose_command(
     replica: &Replica,
-    shared: &Shared,
+    shared: &ProposalTracker,
     body: bytes::Bytes,
     done: Box<dyn FnOnce(Result<(), SubmitError>) + Send>,
 ) {
     let bytes = u64::try_from(HEADER_BYTES + body.len()).expect("a length fits");
-    let step = |has_room| shared.take_command(bytes, has_room, || progress(replica));
-    let (term, place) = match with_room(replica, Purpose::Commands, step).await {
+    let step = |has_room| shared.admit_command(bytes, has_room, || progress(replica));
+    let (term, place) = match with_reserved_space(replica, Purpose::Commands, step).await {
         Ok(taken) => taken,
         Err(error) => return done(Err(error)),
     };
@@ -167,6 +167,6 @@ async fn propose_command(
     };
     replica
         .group
-        .propose(term, Command::Conditional(place.index, place.base_offset, Placed::Machine(body)), ended)
+        .propose(term, Command::Conditional(place.index, place.base_offset, ConditionalPayload::Machine(body)), ended)
         .await;
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
 use crate::ids::{LogId, Offset, Term};
-use crate::machine::transaction_state::TransactionMarks;
+use crate::machine::transaction_state::TransactionOffsets;
 use crate::sync::{Mutex, order};
 
 /// A consistent view of the offsets that are visible to readers.
@@ -21,7 +21,7 @@ pub struct Watermarks {
     /// The current term, if this replica is serving as leader.
     pub term: Option<Term>,
     /// Open and aborted transactions. They change only together with the high watermark.
-    pub transactions: TransactionMarks,
+    pub transactions: TransactionOffsets,
 }
 
 impl Watermarks {
@@ -65,7 +65,7 @@ impl ReadyList {
 
 /// A partition's published watermarks and their subscribers.
 #[derive(Debug, Default)]
-pub struct Published {
+pub struct PublishedWatermarks {
     state: Mutex<State, order::Watermarks>,
 }
 
@@ -75,7 +75,7 @@ struct State {
     subscribers: Vec<(Weak<ReadyList>, usize)>,
 }
 
-impl Published {
+impl PublishedWatermarks {
     fn lock(&self) -> crate::sync::MutexGuard<'_, State, order::Watermarks> {
         self.state.lock()
     }
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_subscriber_learns_which_partition_moved() {
-        let (one, two) = (Published::default(), Published::default());
+        let (one, two) = (PublishedWatermarks::default(), PublishedWatermarks::default());
         let list = ReadyList::new();
         let _ = one.subscribe(&list, 1);
         let _ = two.subscribe(&list, 2);
@@ -135,12 +135,12 @@ mod tests {
     #[test]
     #[should_panic(expected = "hw-regress")]
     fn a_high_watermark_never_goes_back() {
-        let published = Published::default();
+        let published = PublishedWatermarks::default();
         published.update(|marks| marks.high_watermark = Offset(5));
         published.update(|marks| marks.high_watermark = Offset(4));
     }
 }
 
-#[cfg(all(test, feature = "interleave"))]
+#[cfg(test)]
 #[path = "watermarks_interleavings.rs"]
 mod interleavings;

@@ -12,7 +12,7 @@ const MOVES: i64 = 3;
 #[test]
 fn interleaved_moves_reach_a_fetch_that_waits() {
     explore(|| {
-        let published = Arc::new(Published::default());
+        let published = Arc::new(PublishedWatermarks::default());
         let moves = {
             let published = Arc::clone(&published);
             thread::spawn(move || {

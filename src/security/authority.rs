@@ -12,7 +12,7 @@ use crate::config::BROKER_NAME;
 
 /// A certificate and its private key, both PEM-encoded.
 #[derive(Clone)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub cert: String,
     /// The private key.
@@ -20,17 +20,17 @@ pub struct Issued {
 }
 
 /// A CA and its private key. Validity times are in seconds since the Unix epoch, and errors are human-readable messages.
-pub struct Authority(Issuer<'static, KeyPair>);
+pub struct CertificateAuthority(Issuer<'static, KeyPair>);
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a self-signed CA certificate and its key.
     ///
     /// # Errors
     /// Fails if a validity time is out of range.
-    pub fn create(valid: Range<i64>) -> Result<Issued, String> {
+    pub fn create(valid: Range<i64>) -> Result<IssuedCertificate, String> {
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
-        let cert = within(authority(&key), valid)?.self_signed(&key).map_err(|error| error.to_string())?;
-        Ok(Issued { cert: cert.pem(), key: key.serialize_pem() })
+        let cert = with_validity(ca_params(&key), valid)?.self_signed(&key).map_err(|error| error.to_string())?;
+        Ok(IssuedCertificate { cert: cert.pem(), key: key.serialize_pem() })
     }
 
     /// Loads a CA from the PEM private key that [`Authority::create`] generated.
@@ -39,14 +39,14 @@ impl Authority {
     /// Fails if `key` is not a valid private key.
     pub fn open(key: &str) -> Result<Self, String> {
         let key = KeyPair::from_pem(key).map_err(|error| error.to_string())?;
-        Ok(Self(Issuer::new(authority(&key), key)))
+        Ok(Self(Issuer::new(ca_params(&key), key)))
     }
 
     /// Issues a broker certificate for the given host names or IP addresses. The certificate is also valid for inter-broker TLS.
     ///
     /// # Errors
     /// Fails if a host name is not valid in a certificate.
-    pub fn broker(&self, name: &str, hosts: &[String], valid: Range<i64>) -> Result<Issued, String> {
+    pub fn broker(&self, name: &str, hosts: &[String], valid: Range<i64>) -> Result<IssuedCertificate, String> {
         let hosts: Vec<String> = hosts.iter().cloned().chain([BROKER_NAME.to_owned()]).collect();
         let mut params = CertificateParams::new(hosts).map_err(|error| error.to_string())?;
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
@@ -57,23 +57,23 @@ impl Authority {
     ///
     /// # Errors
     /// Fails if a validity time is out of range.
-    pub fn client(&self, name: &str, valid: Range<i64>) -> Result<Issued, String> {
+    pub fn client(&self, name: &str, valid: Range<i64>) -> Result<IssuedCertificate, String> {
         self.issue(CertificateParams::default(), name, valid)
     }
 
-    fn issue(&self, mut params: CertificateParams, name: &str, valid: Range<i64>) -> Result<Issued, String> {
+    fn issue(&self, mut params: CertificateParams, name: &str, valid: Range<i64>) -> Result<IssuedCertificate, String> {
         params.distinguished_name = common_name(name);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
-        let cert = within(params, valid)?.signed_by(&key, &self.0).map_err(|error| error.to_string())?;
-        Ok(Issued { cert: cert.pem(), key: key.serialize_pem() })
+        let cert = with_validity(params, valid)?.signed_by(&key, &self.0).map_err(|error| error.to_string())?;
+        Ok(IssuedCertificate { cert: cert.pem(), key: key.serialize_pem() })
     }
 }
 
 /// Returns the CA's certificate parameters. The subject is derived from the key, so the key alone is enough to sign certificates later and different CAs get different names.
-fn authority(key: &KeyPair) -> CertificateParams {
+fn ca_params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
     let mark = crate::protocol::batch::crc32c(&[key.public_key_raw()]);
     params.distinguished_name = common_name(&format!("Ottla authority {mark:08x}"));
@@ -88,7 +88,7 @@ fn common_name(name: &str) -> DistinguishedName {
     whole
 }
 
-fn within(mut params: CertificateParams, valid: Range<i64>) -> Result<CertificateParams, String> {
+fn with_validity(mut params: CertificateParams, valid: Range<i64>) -> Result<CertificateParams, String> {
     let time = |seconds| OffsetDateTime::from_unix_timestamp(seconds).map_err(|error| error.to_string());
     (params.not_before, params.not_after) = (time(valid.start)?, time(valid.end)?);
     Ok(params)

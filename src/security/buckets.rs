@@ -9,9 +9,9 @@ use tokio::time::Instant;
 use crate::sync::Mutex;
 
 /// The maximum throttle time that a client can accumulate, so that a misconfigured quota does not block the client for days.
-const DEBT_MAX: Duration = Duration::from_secs(300);
+const THROTTLE_TIME_MAX: Duration = Duration::from_secs(300);
 /// The minimum number of buckets that triggers pruning. Full buckets are pruned whenever the count has doubled since the last pruning.
-const PRUNE_FROM: usize = 1024;
+const PRUNE_THRESHOLD: usize = 1024;
 
 /// A handle to one token bucket.
 #[derive(Clone, Copy, Debug)]
@@ -52,14 +52,14 @@ impl Buckets {
 
     /// Takes `amount` tokens, letting the balance go negative. Returns the time until the balance is back to zero.
     pub fn take(&self, bucket: Bucket, amount: f64, now: Instant) -> Duration {
-        let cost = Duration::try_from_secs_f64(amount / bucket.per_second).unwrap_or(DEBT_MAX).min(DEBT_MAX);
+        let cost = Duration::try_from_secs_f64(amount / bucket.per_second).unwrap_or(THROTTLE_TIME_MAX).min(THROTTLE_TIME_MAX);
         let mut state = self.state.lock();
         let missing = state.full_at.get(&bucket.key).map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
-        let missing = (missing + cost).min(DEBT_MAX + bucket.burst);
+        let missing = (missing + cost).min(THROTTLE_TIME_MAX + bucket.burst);
         if !cost.is_zero() {
             state.full_at.insert(bucket.key, now + missing);
         }
-        if state.full_at.len() > PRUNE_FROM.max(2 * state.after_pruning) {
+        if state.full_at.len() > PRUNE_THRESHOLD.max(2 * state.after_pruning) {
             state.full_at.retain(|_, at| *at > now);
             state.after_pruning = state.full_at.len();
         }
@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(buckets.debt(buckets.of("bob", 100.0, SECOND), now), Duration::ZERO);
         assert_eq!(buckets.debt(buckets.of("ann", 101.0, SECOND), now), Duration::ZERO, "a new rate gets a new bucket");
         assert_eq!(buckets.take(bucket, 200.0, now + 100 * SECOND), SECOND);
-        assert!(buckets.take(buckets.of("slow", f64::MIN_POSITIVE, SECOND), 1e9, now) <= DEBT_MAX);
+        assert!(buckets.take(buckets.of("slow", f64::MIN_POSITIVE, SECOND), 1e9, now) <= THROTTLE_TIME_MAX);
     }
 
     #[test]
@@ -98,6 +98,6 @@ mod tests {
         for number in 0..100_000 {
             buckets.take(buckets.of(number, 1.0, SECOND), 1.0, now + number * SECOND / 100);
         }
-        assert!(buckets.state.lock().full_at.len() <= PRUNE_FROM);
+        assert!(buckets.state.lock().full_at.len() <= PRUNE_THRESHOLD);
     }
 }

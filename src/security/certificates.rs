@@ -17,7 +17,7 @@ use super::reloaded::Reloaded;
 use super::tls;
 use super::tls_error::explain;
 use super::trust::{ClientVerifier, ServerCheck, ServerVerifier, TrustStore};
-use super::x509::CommonName;
+use super::x509::CommonNameFallback;
 use crate::config::{CertificateFiles, ClientCertificates, Config, PeerTls};
 
 /// The certificates of all ports. Ports that are configured with the same files share one entry.
@@ -28,7 +28,7 @@ pub(super) struct PortCertificates {
 }
 
 /// The combined requirements of the ports that share one set of certificate files.
-struct Use {
+struct PortRequirements {
     /// The name of the configuration section, for error messages.
     section: &'static str,
     verifies_clients: bool,
@@ -40,7 +40,7 @@ impl PortCertificates {
     pub(super) fn open(config: &Config) -> Result<Self, String> {
         let mut uses = BTreeMap::new();
         let mut add = |section, own: &CertificateFiles, verifies_clients, broker_name: Option<_>| {
-            let unused = Use { section, verifies_clients: false, broker_name: None };
+            let unused = PortRequirements { section, verifies_clients: false, broker_name: None };
             let known = uses.entry(config.tls.files_of(own)).or_insert(unused);
             known.verifies_clients |= verifies_clients;
             known.broker_name = known.broker_name.take().or(broker_name);
@@ -93,13 +93,13 @@ impl PortCertificates {
 pub(super) struct Certificates {
     anonymous: Arc<ServerConfig>,
     /// The mutual TLS configurations, or `None` if no port that uses these files verifies its peers.
-    mutual: Option<Mutual>,
+    mutual: Option<MutualTlsConfigs>,
     pub(super) path: PathBuf,
     /// The earliest expiry in the chain, in seconds since the Unix epoch.
     pub(super) expiry: i64,
 }
 
-struct Mutual {
+struct MutualTlsConfigs {
     wanted: Arc<ServerConfig>,
     required: Arc<ServerConfig>,
     for_brokers: Arc<ServerConfig>,
@@ -130,9 +130,9 @@ impl Certificates {
             })?;
         }
 
-        let mutual = Mutual {
-            wanted: server(&identity, ClientVerifier::new(&trust, false, CommonName::Never))?,
-            required: server(&identity, ClientVerifier::new(&trust, true, CommonName::Never))?,
+        let mutual = MutualTlsConfigs {
+            wanted: server(&identity, ClientVerifier::new(&trust, false, CommonNameFallback::Never))?,
+            required: server(&identity, ClientVerifier::new(&trust, true, CommonNameFallback::Never))?,
             for_brokers: server(&identity, ClientVerifier::new(&trust, true, BROKER_NAME_IN))?,
             to_brokers: tls::client(broker_verifier(&of_servers), Some(&identity))?,
         };
@@ -157,13 +157,13 @@ impl Certificates {
         Ok(Arc::clone(&self.mutual()?.to_brokers))
     }
 
-    fn mutual(&self) -> io::Result<&Mutual> {
+    fn mutual(&self) -> io::Result<&MutualTlsConfigs> {
         self.mutual.as_ref().ok_or_else(|| io::Error::other("tls.ca is not set"))
     }
 }
 
 /// Broker names are matched against the CN only in X.509 v1 certificates. A client's CN is its user name, so the CN of a v3 certificate must not identify that client as a broker.
-pub(super) const BROKER_NAME_IN: CommonName = CommonName::InV1;
+pub(super) const BROKER_NAME_IN: CommonNameFallback = CommonNameFallback::InV1;
 
 fn broker_verifier(trust: &Arc<TrustStore>) -> ServerVerifier {
     ServerVerifier { trust: Arc::clone(trust), check: ServerCheck::Full(BROKER_NAME_IN), own: None }

@@ -6,15 +6,15 @@ use bytes::Bytes;
 use hyper::Method;
 use hyper::header::{self, HeaderValue};
 
-use super::http::{self, Endpoint, Route};
+use super::http::{self, Endpoint, RoutingPolicy};
 use super::reloaded::{self, Reloaded};
 use crate::config::Config;
 
 /// The request timeout, which matches the default of OTLP exporters.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default OTLP metrics path, used if the URL has no path.
-const USUAL_PATH: &str = "/v1/metrics";
-const NO_HEADER: &str = "admin.otlp_authorization: the secret must be one line, like \"Bearer TOKEN\"";
+const DEFAULT_PATH: &str = "/v1/metrics";
+const INVALID_HEADER_MESSAGE: &str = "admin.otlp_authorization: the secret must be one line, like \"Bearer TOKEN\"";
 
 /// A client that pushes metrics to a collector using OTLP over HTTP.
 pub struct Collector {
@@ -27,11 +27,11 @@ impl Collector {
     /// Creates the client if `admin.otlp` is set. Performs blocking I/O.
     pub(super) fn open(config: &Config) -> Result<Option<Self>, String> {
         let Some(url) = &config.admin.otlp else { return Ok(None) };
-        let endpoint = Endpoint::open("admin.otlp", &with_path(url), None, Route::Direct)?;
+        let endpoint = Endpoint::open("admin.otlp", &with_path(url), None, RoutingPolicy::Direct)?;
         let read = |place| reloaded::secret("admin.otlp_authorization", place, |text| text.parse().ok());
         let authorization = config.admin.otlp_authorization.as_ref().map(read).transpose()?;
         if authorization.as_ref().is_some_and(|secret| secret.get().is_none()) {
-            return Err(NO_HEADER.to_owned());
+            return Err(INVALID_HEADER_MESSAGE.to_owned());
         }
         Ok(Some(Self { endpoint, authorization }))
     }
@@ -48,9 +48,9 @@ impl Collector {
     /// Fails if there is no successful response within ten seconds. The error message never contains a secret.
     pub async fn push(&self, request: Bytes) -> Result<Bytes, String> {
         let mut head =
-            self.endpoint.request(Method::POST, PATIENCE).header(header::CONTENT_TYPE, "application/x-protobuf");
+            self.endpoint.request(Method::POST, PUSH_TIMEOUT).header(header::CONTENT_TYPE, "application/x-protobuf");
         if let Some(secret) = &self.authorization {
-            head = head.header(header::AUTHORIZATION, Option::clone(&secret.get()).ok_or(NO_HEADER)?);
+            head = head.header(header::AUTHORIZATION, Option::clone(&secret.get()).ok_or(INVALID_HEADER_MESSAGE)?);
         }
         http::send(head.body(request)).await.map_err(|error| error.to_string())
     }
@@ -69,5 +69,5 @@ impl Collector {
 fn with_path(url: &str) -> String {
     let bare = url.trim_end_matches('/');
     let has_path = bare.split_once("://").is_some_and(|(_, place)| place.contains(['/', '?', '#']));
-    if has_path { url.to_owned() } else { format!("{bare}{USUAL_PATH}") }
+    if has_path { url.to_owned() } else { format!("{bare}{DEFAULT_PATH}") }
 }

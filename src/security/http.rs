@@ -20,11 +20,11 @@ use crate::net::Connection;
 const REDIRECTS_MAX: usize = 5;
 
 /// The error of a failed HTTP request. It includes no part of the request and only the status of the response.
-pub(crate) type Failure = Box<dyn Error + Send + Sync>;
+pub(crate) type HttpError = Box<dyn Error + Send + Sync>;
 
 /// Whether requests follow redirects and use proxies.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Route {
+pub(super) enum RoutingPolicy {
     /// Follows redirects, and uses `http_proxy`, `https_proxy` and `no_proxy`.
     Indirect,
     /// Does not follow redirects or use a proxy.
@@ -39,7 +39,7 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     /// Creates a client for `url`, which is the value of the config key `key`. HTTPS trusts the certificates in `ca`, or the system trust store if `ca` is `None`. Performs blocking I/O.
-    pub(super) fn open(key: &str, url: &str, ca: Option<&Path>, route: Route) -> Result<Self, String> {
+    pub(super) fn open(key: &str, url: &str, ca: Option<&Path>, route: RoutingPolicy) -> Result<Self, String> {
         let url = Url::parse(url).ok().filter(Url::has_host).ok_or_else(|| format!("{key}: not a valid URL"))?;
         let tls = tls::client_config(ca, None).map_err(|why| format!("oauth.ca: {why}"))?;
         let builder = Client::builder().tls_backend_preconfigured(Arc::unwrap_or_clone(tls));
@@ -47,13 +47,13 @@ impl Endpoint {
         let builder = builder.user_agent("ottla").pool_max_idle_per_host(0).referer(false);
         let builder = match route {
             // As in Java, loopback addresses bypass the proxy unless `no_proxy` is set explicitly.
-            Route::Indirect
+            RoutingPolicy::Indirect
                 if is_loopback(&url) && ["no_proxy", "NO_PROXY"].iter().all(|it| std::env::var_os(it).is_none()) =>
             {
                 builder.redirect(Policy::custom(follow)).no_proxy()
             }
-            Route::Indirect => builder.redirect(Policy::custom(follow)),
-            Route::Direct => builder.redirect(Policy::none()).no_proxy(),
+            RoutingPolicy::Indirect => builder.redirect(Policy::custom(follow)),
+            RoutingPolicy::Direct => builder.redirect(Policy::none()).no_proxy(),
         };
         Ok(Self { url, client: builder.build().map_err(|error| format!("{key}: {}", describe(error)))? })
     }
@@ -89,7 +89,7 @@ fn follow(attempt: Attempt<'_>) -> Action {
 }
 
 /// Sends a request, and returns the body of a successful response.
-pub(super) async fn send(request: RequestBuilder) -> Result<Bytes, Failure> {
+pub(super) async fn send(request: RequestBuilder) -> Result<Bytes, HttpError> {
     let response = request.send().await.map_err(describe)?;
     read_body(Response::from(response), FILE_BYTES_MAX).await.map_err(|error| match error.downcast() {
         Ok(error) => describe(*error).into(),
@@ -116,14 +116,14 @@ pub(crate) async fn exchange(
     connection: Connection,
     request: Request<Full<Bytes>>,
     bytes_max: usize,
-) -> Result<Bytes, Failure> {
+) -> Result<Bytes, HttpError> {
     let both = TokioIo::new(tokio::io::join(connection.reader, connection.writer));
     let (mut sender, driver) = hyper::client::conn::http1::handshake(both).await?;
     let response = sender.send_request(request);
     tokio::join!(async { read_body(response.await?, bytes_max).await }, driver).0
 }
 
-async fn read_body(response: Response<impl Body<Error: Into<Failure>>>, bytes_max: usize) -> Result<Bytes, Failure> {
+async fn read_body(response: Response<impl Body<Error: Into<HttpError>>>, bytes_max: usize) -> Result<Bytes, HttpError> {
     if !response.status().is_success() {
         return Err(format!("the server returned {}", response.status()).into());
     }

@@ -41,7 +41,7 @@ impl Identity {
         }
 
         let is_leaf =
-            |it: &&X509Certificate<'_>| !parsed.iter().any(|other| other != *it && x509::names_issuer(other, it));
+            |it: &&X509Certificate<'_>| !parsed.iter().any(|other| other != *it && x509::has_issuer_name(other, it));
         let leaf = parsed.iter().find(is_leaf).unwrap_or(&parsed[0]);
         if let Some(why) = x509::unsupported_key(leaf, RSA_BITS_MAX) {
             return Err(format!("the certificate in {cert_name} {why}"));
@@ -71,8 +71,8 @@ impl Identity {
 /// Returns the indexes in `all` of a leaf certificate and its issuers. For a renewed CA, picks the certificate that expires last.
 fn path(leaf: usize, all: &[X509Certificate<'_>]) -> Vec<usize> {
     let (mut path, mut last) = (vec![leaf], leaf);
-    while !x509::names_issuer(&all[last], &all[last]) {
-        let issuers = (0..all.len()).filter(|at| !path.contains(at) && x509::names_issuer(&all[last], &all[*at]));
+    while !x509::has_issuer_name(&all[last], &all[last]) {
+        let issuers = (0..all.len()).filter(|at| !path.contains(at) && x509::has_issuer_name(&all[last], &all[*at]));
         let Some(issuer) = issuers.max_by_key(|at| x509::expiry(&all[*at])) else { break };
         path.push(issuer);
         last = issuer;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use hyper::Method;
 use tokio::time::Instant;
 
-use super::http::{self, Endpoint, Failure, Route};
+use super::http::{self, Endpoint, HttpError, RoutingPolicy};
 use super::reloaded::Reloaded;
-use super::token::{Claims, Keys, Refused};
+use super::token::{Claims, KeySet, TokenError};
 use crate::config::Oauth;
 use crate::ids::Timestamp;
 use crate::sync::Mutex;
@@ -17,22 +17,22 @@ use crate::sync::Mutex;
 const REFRESH_AFTER: Duration = Duration::from_secs(300);
 /// The minimum interval between key fetches that are triggered by a token with an unknown key or by a failed fetch.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validates OAuth tokens against the issuer's keys.
 pub(super) struct Issuer {
     rules: Oauth,
-    source: Source,
+    source: KeySource,
 }
 
-enum Source {
-    File(Reloaded<Keys>),
-    Url(Remote),
+enum KeySource {
+    File(Reloaded<KeySet>),
+    Url(RemoteKeys),
 }
 
-struct Remote {
+struct RemoteKeys {
     endpoint: Endpoint,
-    keys: Mutex<Arc<Keys>>,
+    keys: Mutex<Arc<KeySet>>,
     /// When the last fetch finished and whether it succeeded. The lock is held during a fetch.
     last: tokio::sync::Mutex<Option<(Instant, bool)>>,
 }
@@ -42,30 +42,30 @@ impl Issuer {
     pub(super) fn open(oauth: &Oauth) -> Result<Option<Self>, String> {
         let Some(place) = &oauth.jwks else { return Ok(None) };
         let source = if place.starts_with("https://") || place.starts_with("http://") {
-            let endpoint = Endpoint::open("oauth.jwks", place, oauth.ca.as_deref(), Route::Indirect)?;
+            let endpoint = Endpoint::open("oauth.jwks", place, oauth.ca.as_deref(), RoutingPolicy::Indirect)?;
             if endpoint.is_plain() {
                 tracing::warn!("oauth.jwks is fetched without TLS: an attacker on the network path can authenticate as any user");
             }
-            Source::Url(Remote { endpoint, keys: Mutex::default(), last: Default::default() })
+            KeySource::Url(RemoteKeys { endpoint, keys: Mutex::default(), last: Default::default() })
         } else {
             let path = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")).unwrap_or(place);
-            let keys = Reloaded::open("oauth.jwks", vec![path.into()], |files| Keys::parse(&files[0]))?;
+            let keys = Reloaded::open("oauth.jwks", vec![path.into()], |files| KeySet::parse(&files[0]))?;
             if keys.get().has_only_unusable() {
                 return Err("oauth.jwks: the key set contains no public signing key".to_owned());
             }
-            Source::File(keys)
+            KeySource::File(keys)
         };
         Ok(Some(Self { rules: oauth.clone(), source }))
     }
 
-    pub(super) async fn check(&self, token: &str, now: Timestamp) -> Result<Claims, Refused> {
+    pub(super) async fn check(&self, token: &str, now: Timestamp) -> Result<Claims, TokenError> {
         let remote = match &self.source {
-            Source::File(keys) => return keys.get().check(token, &self.rules, now),
-            Source::Url(remote) => remote,
+            KeySource::File(keys) => return keys.get().check(token, &self.rules, now),
+            KeySource::Url(remote) => remote,
         };
         match remote.keys().check(token, &self.rules, now) {
             // After a key rotation, a token without `kid` fails with a wrong signature rather than an unknown key.
-            Err(Refused::UnknownKey | Refused::WrongSignature) => {
+            Err(TokenError::UnknownKey | TokenError::WrongSignature) => {
                 remote.refresh(RETRY_AFTER).await;
                 remote.keys().check(token, &self.rules, now)
             }
@@ -76,22 +76,22 @@ impl Issuer {
     /// Reloads the keys if they come from a file. Returns `false` if the file cannot be used. Performs blocking I/O.
     pub(super) fn reload(&self) -> bool {
         match &self.source {
-            Source::File(keys) => keys.reload(),
-            Source::Url(_) => true,
+            KeySource::File(keys) => keys.reload(),
+            KeySource::Url(_) => true,
         }
     }
 
     /// Fetches the keys from the URL if a refresh is due. Returns whether the most recent fetch succeeded.
     pub(super) async fn refresh(&self) -> bool {
         match &self.source {
-            Source::File(_) => true,
-            Source::Url(remote) => remote.refresh(REFRESH_AFTER).await,
+            KeySource::File(_) => true,
+            KeySource::Url(remote) => remote.refresh(REFRESH_AFTER).await,
         }
     }
 }
 
-impl Remote {
-    fn keys(&self) -> Arc<Keys> {
+impl RemoteKeys {
+    fn keys(&self) -> Arc<KeySet> {
         Arc::clone(&self.keys.lock())
     }
 
@@ -113,7 +113,7 @@ impl Remote {
         last.is_some_and(|(_, is_good)| is_good)
     }
 
-    async fn fetch(&self) -> Result<Keys, Failure> {
-        Ok(Keys::parse(&http::send(self.endpoint.request(Method::GET, PATIENCE)).await?)?)
+    async fn fetch(&self) -> Result<KeySet, HttpError> {
+        Ok(KeySet::parse(&http::send(self.endpoint.request(Method::GET, FETCH_TIMEOUT)).await?)?)
     }
 }

@@ -14,10 +14,10 @@ use crate::machine::access::{Credential, ScramHash};
 /// The name of the user whose password is set by `security.admin_password`.
 pub const ADMIN: &str = "admin";
 /// The number of failed attempts allowed per second for one user from one IP address. Further attempts are delayed.
-const FAILURES_A_SECOND: f64 = 10.0;
+const FAILURES_PER_SECOND: f64 = 10.0;
 
 /// A function that looks up a user's credential in the controller state.
-pub(super) type Stored<'a> = &'a (dyn Fn(&str, ScramHash) -> Option<Credential> + Sync);
+pub(super) type CredentialLookup<'a> = &'a (dyn Fn(&str, ScramHash) -> Option<Credential> + Sync);
 
 pub(super) struct Passwords {
     pub(super) admin: Option<Reloaded<Vec<(ScramHash, Credential)>>>,
@@ -44,7 +44,7 @@ impl Passwords {
         user == ADMIN && self.admin.is_some()
     }
 
-    pub(super) fn credential(&self, stored: Stored<'_>, user: &str, hash: ScramHash) -> Option<Credential> {
+    pub(super) fn credential(&self, stored: CredentialLookup<'_>, user: &str, hash: ScramHash) -> Option<Credential> {
         match self.admin.as_ref().filter(|_| user == ADMIN) {
             Some(admin) => admin.get().iter().find(|(of, _)| *of == hash).map(|(_, known)| known.clone()),
             None => stored(user, hash),
@@ -69,14 +69,14 @@ impl Passwords {
             }
         };
         let password = password.to_owned();
-        let fits = move || known.iter().any(|(hash, known)| scram::is_password(*hash, known, &password));
+        let fits = move || known.iter().any(|(hash, known)| scram::verify_password(*hash, known, &password));
         let fits = tokio::task::spawn_blocking(fits).await.unwrap_or(false);
         self.failures.take(bucket, if fits { 0.0 } else { 1.0 }, Instant::now());
         fits
     }
 
     /// Verifies a SCRAM proof under the same rate limit as passwords. Verification is cheap, so it does not take the hashing lock.
-    pub(super) async fn prove<T>(&self, address: IpAddr, user: &str, verify: impl FnOnce() -> Option<T>) -> Option<T> {
+    pub(super) async fn verify_proof<T>(&self, address: IpAddr, user: &str, verify: impl FnOnce() -> Option<T>) -> Option<T> {
         let bucket = self.bucket(address, user);
         self.await_attempt(bucket).await;
         let proved = verify();
@@ -85,7 +85,7 @@ impl Passwords {
     }
 
     fn bucket(&self, address: IpAddr, user: &str) -> Bucket {
-        self.failures.of((address, user), FAILURES_A_SECOND, Duration::from_secs(1))
+        self.failures.of((address, user), FAILURES_PER_SECOND, Duration::from_secs(1))
     }
 
     async fn await_attempt(&self, bucket: Bucket) {
@@ -102,8 +102,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_thousand_guesses_at_once_take_their_time_and_hold_up_no_other_user() {
         let (passwords, began, address) = (Passwords::open(None).unwrap(), Instant::now(), [127, 0, 0, 1].into());
-        let guesses = futures::future::join_all((0..1000).map(|_| passwords.prove(address, "ann", || None::<()>)));
-        let (_, waited) = tokio::join!(guesses, passwords.prove(address, "bob", || Some(began.elapsed())));
+        let guesses = futures::future::join_all((0..1000).map(|_| passwords.verify_proof(address, "ann", || None::<()>)));
+        let (_, waited) = tokio::join!(guesses, passwords.verify_proof(address, "bob", || Some(began.elapsed())));
         assert_eq!(waited, Some(Duration::ZERO));
         assert!(began.elapsed() >= Duration::from_secs(98), "{:?}", began.elapsed());
     }

@@ -19,19 +19,19 @@ use crate::metrics::SecurityMetrics;
 use crate::net::{BoxFuture, Connection, Listener, Network};
 use crate::sync::Mutex;
 
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of concurrent handshakes per port. Each uses one of the spare file descriptors. At the limit, a new connection evicts the oldest handshake, so that stalled unauthenticated clients cannot lock out brokers.
 const HANDSHAKES_MAX: usize = 64;
 /// The minimum interval between handshake failure warnings, because brokers reconnect several times per second.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(10);
-const WHILE_CLOSING: &str = "set cluster.tls = \"optional\" while enabling TLS on a running cluster";
+const TLS_MIGRATION_HINT: &str = "set cluster.tls = \"optional\" while enabling TLS on a running cluster";
 
 /// A network that wraps its connections in TLS.
 #[derive(Clone)]
 pub struct SecureNetwork(Arc<Shared>);
 
 /// The peers that a port accepts.
-pub(super) enum Callers {
+pub(super) enum AcceptedPeers {
     /// Brokers that present a certificate for `name`. If `is_optional` is set, plaintext connections are also accepted.
     Brokers { name: ServerName<'static>, is_optional: bool },
     /// Any client that uses TLS.
@@ -41,7 +41,7 @@ pub(super) enum Callers {
 struct Shared {
     network: Arc<dyn Network>,
     certificates: Arc<Reloaded<Certificates>>,
-    callers: Callers,
+    callers: AcceptedPeers,
     metrics: SecurityMetrics,
     logged: Mutex<Option<Instant>>,
 }
@@ -50,7 +50,7 @@ impl SecureNetwork {
     pub(super) fn new(
         network: Arc<dyn Network>,
         certificates: Arc<Reloaded<Certificates>>,
-        callers: Callers,
+        callers: AcceptedPeers,
         metrics: SecurityMetrics,
     ) -> Self {
         Self(Arc::new(Shared { network, certificates, callers, metrics, logged: Mutex::default() }))
@@ -68,7 +68,7 @@ impl Network for SecureNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
             let Shared { network, certificates, callers, metrics, .. } = &*self.0;
-            let Callers::Brokers { name, is_optional } = callers else { return Err(io::ErrorKind::Unsupported.into()) };
+            let AcceptedPeers::Brokers { name, is_optional } = callers else { return Err(io::ErrorKind::Unsupported.into()) };
             let config = certificates.get().to_brokers()?;
             let error = match tls::connect(config, name.clone(), network.connect(address).await?).await {
                 Ok(connection) => return Ok(connection),
@@ -79,14 +79,14 @@ impl Network for SecureNetwork {
                 // Not a TLS error: the connection closed, for example because the other broker is shutting down.
                 None => tracing::debug!(peer = address, %error, "a broker disconnected during a TLS handshake"),
                 Some(cause @ rustls::Error::InvalidCertificate(_)) => {
-                    self.0.failed(address, &tls_error::explain(cause))
+                    self.0.report_handshake_failure(address, &tls_error::explain(cause))
                 }
                 Some(_) if *is_optional => {}
                 // A broker without TLS responds with plaintext HTTP/2.
                 Some(rustls::Error::InvalidMessage(_)) => {
-                    self.0.failed(address, &format!("{error}: if that broker has no certificate yet, {WHILE_CLOSING}"));
+                    self.0.report_handshake_failure(address, &format!("{error}: if that broker has no certificate yet, {TLS_MIGRATION_HINT}"));
                 }
-                Some(_) => self.0.failed(address, &error.to_string()),
+                Some(_) => self.0.report_handshake_failure(address, &error.to_string()),
             }
 
             if !is_optional {
@@ -105,9 +105,9 @@ impl Shared {
         let (connection, is_tls) = tls::begins_with_tls(connection).await?;
         let server = |clients| self.certificates.get().server(clients);
         match &self.callers {
-            Callers::All if is_tls => Ok(tls::accept(server(ClientCertificates::None)?, connection).await?.0),
-            Callers::All => refused("received plaintext, but the admin port uses TLS: use https://".to_owned()),
-            Callers::Brokers { name, .. } if is_tls => {
+            AcceptedPeers::All if is_tls => Ok(tls::accept(server(ClientCertificates::None)?, connection).await?.0),
+            AcceptedPeers::All => refused("received plaintext, but the admin port uses TLS: use https://".to_owned()),
+            AcceptedPeers::Brokers { name, .. } if is_tls => {
                 let (connection, certificate) = tls::accept(self.certificates.get().for_brokers()?, connection).await?;
                 match certificate.is_some_and(|it| trust::verify_name(&it, name, BROKER_NAME_IN).is_ok()) {
                     true => Ok(connection),
@@ -116,17 +116,17 @@ impl Shared {
                     }
                 }
             }
-            Callers::Brokers { is_optional: true, .. } => {
+            AcceptedPeers::Brokers { is_optional: true, .. } => {
                 self.metrics.plain_peer_connections.inc();
                 Ok(connection)
             }
-            Callers::Brokers { .. } => {
-                refused(format!("received plaintext, but the inter-broker port requires TLS: {WHILE_CLOSING}"))
+            AcceptedPeers::Brokers { .. } => {
+                refused(format!("received plaintext, but the inter-broker port requires TLS: {TLS_MIGRATION_HINT}"))
             }
         }
     }
 
-    fn failed(&self, peer: &str, why: &str) {
+    fn report_handshake_failure(&self, peer: &str, why: &str) {
         self.metrics.handshakes_failed.inc();
         let is_due = {
             let mut logged = self.logged.lock();
@@ -180,10 +180,10 @@ impl SecureListener {
 
 async fn handshake(shared: Arc<Shared>, connection: Connection) -> Option<Connection> {
     let peer = connection.peer;
-    let done = timeout(HANDSHAKE_PATIENCE, shared.accept(connection)).await.ok()?;
+    let done = timeout(HANDSHAKE_TIMEOUT, shared.accept(connection)).await.ok()?;
     // Report only `InvalidData` errors. Any other error means that the peer disconnected.
     if let Some(error) = done.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
-        shared.failed(&peer.to_string(), &error.to_string());
+        shared.report_handshake_failure(&peer.to_string(), &error.to_string());
     }
     done.ok()
 }

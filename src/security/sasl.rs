@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::passwords::Stored;
+use super::passwords::CredentialLookup;
 use super::principal::Principal;
-use super::scram::{self, Challenged, ClientFirst};
+use super::scram::{self, ChallengeState, ClientFirst};
 use super::state::Security;
 use crate::config::Mechanism;
 use crate::ids::Timestamp;
@@ -14,7 +14,7 @@ use crate::machine::access::{NAME_BYTES_MAX, ScramHash};
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
 /// The error sent to a client whose token is rejected (RFC 7628). The reason is only logged.
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
-const OTHER_NAME: &str = "Authentication failed: Client requested an authorization id that is different from username";
+const AUTHORIZATION_ID_MISMATCH: &str = "Authentication failed: Client requested an authorization id that is different from username";
 
 /// A SASL exchange in progress.
 pub struct Exchange {
@@ -24,18 +24,18 @@ pub struct Exchange {
 
 enum State {
     First,
-    Proof(String, Challenged),
+    Proof(String, ChallengeState),
     /// The broker has sent the invalid-token error and is waiting for the client's acknowledgment.
-    Refused(Failure),
+    Refused(AuthenticationFailure),
 }
 
 /// The broker state and client details that a SASL exchange needs.
 #[derive(Clone, Copy)]
-pub struct Setting<'a> {
+pub struct ExchangeContext<'a> {
     /// The broker's secrets and keys.
     pub security: &'a Security,
     /// Looks up a user's credential in the controller state.
-    pub stored: Stored<'a>,
+    pub stored: CredentialLookup<'a>,
     /// The client's address.
     pub address: IpAddr,
     /// The current wall-clock time.
@@ -43,7 +43,7 @@ pub struct Setting<'a> {
 }
 
 /// The result of processing one client message.
-pub enum Step {
+pub enum ExchangeStep {
     /// A challenge to send to the client, and the exchange that expects the client's response.
     Challenge(String, Exchange),
     /// Authentication succeeded. Holds the final message to send to the client, and the resulting login.
@@ -61,7 +61,7 @@ pub struct Login {
 
 /// The reason for an authentication failure.
 #[derive(Debug)]
-pub struct Failure {
+pub struct AuthenticationFailure {
     /// The error message for the client, or `None` for the generic "invalid credentials" message.
     pub told: Option<String>,
     /// The user name that the client claimed.
@@ -70,7 +70,7 @@ pub struct Failure {
     pub why: String,
 }
 
-impl Failure {
+impl AuthenticationFailure {
     /// Creates a failure for which the client gets only the generic error message.
     #[must_use]
     pub fn new(why: &str) -> Self {
@@ -79,7 +79,7 @@ impl Failure {
 
     /// Sets the error message that is sent to the client.
     #[must_use]
-    pub fn telling(self, told: &str) -> Self {
+    pub fn with_client_message(self, told: &str) -> Self {
         Self { told: Some(told.to_owned()), ..self }
     }
 
@@ -103,7 +103,7 @@ impl Exchange {
 
     /// Returns the reason why the client's token was rejected, if it was. The client should acknowledge the error, but may disconnect instead.
     #[must_use]
-    pub const fn refusal(&self) -> Option<&Failure> {
+    pub const fn refusal(&self) -> Option<&AuthenticationFailure> {
         if let State::Refused(failure) = &self.state { Some(failure) } else { None }
     }
 
@@ -111,7 +111,7 @@ impl Exchange {
     ///
     /// # Errors
     /// Fails if authentication fails, which ends the exchange.
-    pub async fn step(self, setting: Setting<'_>, message: &[u8]) -> Result<Step, Failure> {
+    pub async fn step(self, setting: ExchangeContext<'_>, message: &[u8]) -> Result<ExchangeStep, AuthenticationFailure> {
         let Self { mechanism, state } = self;
         if let State::Refused(failure) = state {
             return Err(failure);
@@ -119,9 +119,9 @@ impl Exchange {
 
         let is_short = mechanism == Mechanism::OauthBearer || message.len() <= MESSAGE_BYTES_MAX;
         let message = std::str::from_utf8(message).ok().filter(|_| is_short);
-        let message = message.ok_or_else(|| Failure::new("a message is too long, or not UTF-8"))?;
+        let message = message.ok_or_else(|| AuthenticationFailure::new("a message is too long, or not UTF-8"))?;
 
-        let next = |(challenge, state)| Step::Challenge(challenge, Self { mechanism, state });
+        let next = |(challenge, state)| ExchangeStep::Challenge(challenge, Self { mechanism, state });
         match (state, mechanism) {
             (State::Proof(user, challenged), _) => scram_proof(setting, &user, &challenged, message).await,
             (_, Mechanism::Plain) => plain(setting, message).await,
@@ -129,25 +129,25 @@ impl Exchange {
             (_, Mechanism::ScramSha512) => scram_first(setting, ScramHash::Sha512, message).map(next),
             (_, Mechanism::OauthBearer) => {
                 let (acts_as, token) =
-                    bearer(message).ok_or_else(|| Failure::new("a malformed OAUTHBEARER message"))?;
+                    parse_bearer_message(message).ok_or_else(|| AuthenticationFailure::new("a malformed OAUTHBEARER message"))?;
                 Ok(match check_token(setting, acts_as, token).await {
-                    Ok(login) => Step::Done(String::new(), login),
-                    Err(failure) => next((INVALID_TOKEN.to_owned(), State::Refused(failure.telling(INVALID_TOKEN)))),
+                    Ok(login) => ExchangeStep::Done(String::new(), login),
+                    Err(failure) => next((INVALID_TOKEN.to_owned(), State::Refused(failure.with_client_message(INVALID_TOKEN)))),
                 })
             }
         }
     }
 }
 
-fn by_password(setting: Setting<'_>, user: &str) -> Login {
+fn password_login(setting: ExchangeContext<'_>, user: &str) -> Login {
     let mut principal = setting.security.principal(user);
     principal.is_super |= setting.security.passwords.is_configured(user);
     Login { principal, ends: None }
 }
 
 /// Authenticates a SASL/PLAIN message (RFC 4616). The error messages match Kafka's, because clients display them.
-async fn plain(setting: Setting<'_>, message: &str) -> Result<Step, Failure> {
-    let malformed = |told: &str| Err(Failure::new("a malformed PLAIN message").telling(told));
+async fn plain(setting: ExchangeContext<'_>, message: &str) -> Result<ExchangeStep, AuthenticationFailure> {
+    let malformed = |told: &str| Err(AuthenticationFailure::new("a malformed PLAIN message").with_client_message(told));
     let (acts_as, user, password) = match message.splitn(4, '\0').collect::<Vec<_>>()[..] {
         [_, "", _] => return malformed("Authentication failed: username not specified"),
         [_, _, ""] => return malformed("Authentication failed: password not specified"),
@@ -159,7 +159,7 @@ async fn plain(setting: Setting<'_>, message: &str) -> Result<Step, Failure> {
     let known =
         ScramHash::ALL.iter().filter_map(|hash| Some((*hash, passwords.credential(setting.stored, user, *hash)?)));
     let known: Vec<_> = known.collect();
-    let invalid = |why| Err(Failure::of(user, why).telling("Authentication failed: Invalid username or password"));
+    let invalid = |why| Err(AuthenticationFailure::of(user, why).with_client_message("Authentication failed: Invalid username or password"));
     if known.is_empty() {
         return invalid("there is no such user");
     }
@@ -167,50 +167,50 @@ async fn plain(setting: Setting<'_>, message: &str) -> Result<Step, Failure> {
         return invalid("the password is wrong");
     }
     if !acts_as.is_empty() && acts_as != user {
-        return Err(Failure::of(user, "it wants to act as another user").telling(OTHER_NAME));
+        return Err(AuthenticationFailure::of(user, "it wants to act as another user").with_client_message(AUTHORIZATION_ID_MISMATCH));
     }
-    Ok(Step::Done(String::new(), by_password(setting, user)))
+    Ok(ExchangeStep::Done(String::new(), password_login(setting, user)))
 }
 
-fn scram_first(setting: Setting<'_>, hash: ScramHash, message: &str) -> Result<(String, State), Failure> {
-    let first = ClientFirst::parse(message).ok_or_else(|| Failure::new("a malformed first SCRAM message"))?;
+fn scram_first(setting: ExchangeContext<'_>, hash: ScramHash, message: &str) -> Result<(String, State), AuthenticationFailure> {
+    let first = ClientFirst::parse(message).ok_or_else(|| AuthenticationFailure::new("a malformed first SCRAM message"))?;
     let known = setting.security.passwords.credential(setting.stored, &first.user, hash);
-    let known = known.ok_or_else(|| Failure::of(&first.user, "there is no such user with this mechanism"))?;
+    let known = known.ok_or_else(|| AuthenticationFailure::of(&first.user, "there is no such user with this mechanism"))?;
     if first.acts_as.as_ref().is_some_and(|name| *name != first.user) {
-        return Err(Failure::of(&first.user, "it wants to act as another user").telling(OTHER_NAME));
+        return Err(AuthenticationFailure::of(&first.user, "it wants to act as another user").with_client_message(AUTHORIZATION_ID_MISMATCH));
     }
     let (challenge, challenged) = first.challenge(hash, &known, &scram::nonce());
     Ok((challenge, State::Proof(first.user, challenged)))
 }
 
 async fn scram_proof(
-    setting: Setting<'_>,
+    setting: ExchangeContext<'_>,
     user: &str,
-    challenged: &Challenged,
+    challenged: &ChallengeState,
     message: &str,
-) -> Result<Step, Failure> {
+) -> Result<ExchangeStep, AuthenticationFailure> {
     let passwords = &setting.security.passwords;
     // Look up the credential again, because the user may have been deleted since the challenge was sent.
     let verify = || challenged.verify(&passwords.credential(setting.stored, user, challenged.hash)?, message);
-    match passwords.prove(setting.address, user, verify).await {
-        Some(own_proof) => Ok(Step::Done(own_proof, by_password(setting, user))),
-        None => Err(Failure::of(user, "the password is wrong, or the proof is not for this exchange")),
+    match passwords.verify_proof(setting.address, user, verify).await {
+        Some(own_proof) => Ok(ExchangeStep::Done(own_proof, password_login(setting, user))),
+        None => Err(AuthenticationFailure::of(user, "the password is wrong, or the proof is not for this exchange")),
     }
 }
 
 /// Parses an OAUTHBEARER message into its optional authorization id and its token (RFC 7628, section 3.1).
-fn bearer(message: &str) -> Option<(Option<String>, &str)> {
+fn parse_bearer_message(message: &str) -> Option<(Option<String>, &str)> {
     let (acts_as, pairs) = scram::split_header(message)?;
     let mut pairs = pairs.strip_prefix('\x01')?.strip_suffix("\x01\x01")?.split('\x01');
     let (scheme, token) = pairs.find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("Bearer").then_some((acts_as, token.trim_start()))
 }
 
-async fn check_token(setting: Setting<'_>, acts_as: Option<String>, token: &str) -> Result<Login, Failure> {
-    let issuer = setting.security.issuer.as_ref().ok_or_else(|| Failure::new("oauth.jwks is not set"))?;
-    let claims = issuer.check(token, setting.now).await.map_err(|why| Failure::new(&why.to_string()))?;
+async fn check_token(setting: ExchangeContext<'_>, acts_as: Option<String>, token: &str) -> Result<Login, AuthenticationFailure> {
+    let issuer = setting.security.issuer.as_ref().ok_or_else(|| AuthenticationFailure::new("oauth.jwks is not set"))?;
+    let claims = issuer.check(token, setting.now).await.map_err(|why| AuthenticationFailure::new(&why.to_string()))?;
     if acts_as.is_some_and(|name| name != claims.user) {
-        return Err(Failure::of(&claims.user, "it wants to act as another user"));
+        return Err(AuthenticationFailure::of(&claims.user, "it wants to act as another user"));
     }
     Ok(Login { principal: setting.security.principal(&claims.user), ends: Some(claims.ends) })
 }

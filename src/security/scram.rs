@@ -58,7 +58,7 @@ pub fn credential(hash: ScramHash, salted_password: &[u8], salt: &[u8], iteratio
 }
 
 /// Returns whether `password` matches the stored credential. Takes milliseconds of CPU time.
-pub(super) fn is_password(hash: ScramHash, known: &Credential, password: &str) -> bool {
+pub(super) fn verify_password(hash: ScramHash, known: &Credential, password: &str) -> bool {
     let salted = salted_password(hash, password, &known.salt, known.iterations);
     credential(hash, &salted, &known.salt, known.iterations).stored_key.ct_eq(&known.stored_key).into()
 }
@@ -99,16 +99,16 @@ impl<'a> ClientFirst<'a> {
     }
 
     /// Returns the server-first message and the state needed to verify the client-final message.
-    pub(super) fn challenge(&self, hash: ScramHash, known: &Credential, own_nonce: &str) -> (String, Challenged) {
+    pub(super) fn challenge(&self, hash: ScramHash, known: &Credential, own_nonce: &str) -> (String, ChallengeState) {
         let (salt, nonce) = (STANDARD.encode(&known.salt), format!("{}{own_nonce}", self.nonce));
         let message = format!("r={nonce},s={salt},i={}", known.iterations);
         let (binding, so_far) = (STANDARD.encode(self.header), format!("{},{message}", self.bare));
-        (message, Challenged { hash, binding, client_nonce: self.nonce.to_owned(), nonce, so_far })
+        (message, ChallengeState { hash, binding, client_nonce: self.nonce.to_owned(), nonce, so_far })
     }
 }
 
 /// The server's SCRAM state after it has sent its challenge.
-pub(super) struct Challenged {
+pub(super) struct ChallengeState {
     pub(super) hash: ScramHash,
     binding: String,
     client_nonce: String,
@@ -116,7 +116,7 @@ pub(super) struct Challenged {
     so_far: String,
 }
 
-impl Challenged {
+impl ChallengeState {
     /// Verifies the client-final message. Returns the server-final message if the client's proof is valid.
     pub(super) fn verify(&self, known: &Credential, message: &str) -> Option<String> {
         let (before, proof) = message.rsplit_once(",p=")?;
@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(broker.verify(&known, &answer), Some(expected));
         assert_eq!(broker.verify(&known, &client.answer("pen", &challenge).unwrap().0), None);
         assert_eq!(first.challenge(hash, &known, &nonce()).1.verify(&known, &answer), None);
-        assert!(is_password(hash, &known, "pencil") && !is_password(hash, &known, "pencil "));
+        assert!(verify_password(hash, &known, "pencil") && !verify_password(hash, &known, "pencil "));
     }
 
     #[test]

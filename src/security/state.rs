@@ -12,7 +12,7 @@ use super::certificates::PortCertificates;
 use super::collector::Collector;
 use super::jwks::Issuer;
 use super::passwords::Passwords;
-use super::peers::{Callers, SecureNetwork};
+use super::peers::{AcceptedPeers, SecureNetwork};
 use super::principal::{ANONYMOUS, Principal};
 use super::reloaded::{self, Reloaded};
 use super::subject::subject;
@@ -65,7 +65,7 @@ impl Security {
     /// Returns a message with the config key whose value cannot be used, and the reason.
     pub fn open(config: &Config, network: &Arc<dyn Network>, clock: &Arc<dyn Clock>) -> Result<Self, String> {
         let (certificates, metrics) = (PortCertificates::open(config)?, SecurityMetrics::default());
-        let secure = |callers: Option<Callers>, own: &CertificateFiles| {
+        let secure = |callers: Option<AcceptedPeers>, own: &CertificateFiles| {
             let Some(callers) = callers else { return Ok(Arc::clone(network)) };
             let certificates =
                 certificates.of(own).cloned().ok_or("tls: TLS is enabled, but no certificate is configured")?;
@@ -74,7 +74,7 @@ impl Security {
         };
         let brokers = match config.peer_tls() {
             PeerTls::Off => None,
-            how => Some(Callers::Brokers {
+            how => Some(AcceptedPeers::Brokers {
                 name: tls::server_name(&config.cluster.tls_name)?,
                 is_optional: how == PeerTls::Optional,
             }),
@@ -90,7 +90,7 @@ impl Security {
 
         Ok(Self {
             peer_network: secure(brokers, &config.cluster.certificate)?,
-            admin_network: secure(config.admin.tls.then_some(Callers::All), &config.admin.certificate)?,
+            admin_network: secure(config.admin.tls.then_some(AcceptedPeers::All), &config.admin.certificate)?,
             collector: Collector::open(config)?.map(Arc::new),
             certificates,
             rules: config.tls.principal_rules.clone(),
@@ -201,7 +201,7 @@ impl Security {
                 let this = Arc::clone(&self);
                 let Ok(unusable) = tokio::task::spawn_blocking(move || this.reload()).await else { return };
                 self.metrics.files_unusable.set(unusable);
-                self.note_expiry(&mut warned_on);
+                self.report_certificate_expiry(&mut warned_on);
                 tokio::time::sleep(RELOAD_EVERY).await;
             }
         };
@@ -226,7 +226,7 @@ impl Security {
         reloaded.into_iter().chain(certificates).map(|is_used| i64::from(is_used == Some(false))).sum()
     }
 
-    fn note_expiry(&self, warned_on: &mut Option<i64>) {
+    fn report_certificate_expiry(&self, warned_on: &mut Option<i64>) {
         let Some(first) = self.certificates.all().map(Reloaded::get).min_by_key(|it| it.expiry) else { return };
         let (expiry, file) = (first.expiry, first.path.display());
         self.metrics.certificate_expiry.set(expiry);

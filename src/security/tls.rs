@@ -13,7 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::identity::Identity;
 use super::trust::{ServerCheck, ServerVerifier, TrustStore};
-use super::x509::{self, CommonName};
+use super::x509::{self, CommonNameFallback};
 use super::{pem, reloaded, tls_error};
 use crate::config::{CertificateFiles, Config, Tls};
 use crate::net::{Connection, PeerClosed};
@@ -94,7 +94,7 @@ pub(crate) fn profile_config(
 ) -> Result<Arc<ClientConfig>, String> {
     let trust = trust_store(ca.map_or_else(|| Ok(system_certificates()), read_certificates)?);
     // Public CAs do not validate a CN as a host name.
-    let common_name = if ca.is_some() { CommonName::Always } else { CommonName::Never };
+    let common_name = if ca.is_some() { CommonNameFallback::Always } else { CommonNameFallback::Never };
     let check = if checks_host { ServerCheck::Full(common_name) } else { ServerCheck::AnyName };
     client(ServerVerifier { trust, check, own: None }, own.map(read_identity).transpose()?.as_ref())
 }
@@ -120,7 +120,7 @@ pub(crate) fn local_config(
     let chain = identity.as_ref().map(Identity::chain).unwrap_or_default();
     trusted.extend_from_slice(chain);
 
-    let check = ServerCheck::Full(if is_public { CommonName::InV1 } else { CommonName::Always });
+    let check = ServerCheck::Full(if is_public { CommonNameFallback::InV1 } else { CommonNameFallback::Always });
     let verifier = ServerVerifier { trust: trust_store(trusted), check, own: chain.first().cloned() };
     client(verifier, identity.as_ref().filter(|_| presents_certificate))
 }

@@ -7,11 +7,11 @@ use rustls::{CertificateError, Error, OtherError};
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Refusal(String);
+struct CertificateRejection(String);
 
 /// Creates an error that rejects a peer's certificate. `why` should include the fix.
-pub(super) fn refusal(why: String) -> Error {
-    CertificateError::Other(OtherError(Arc::new(Refusal(why)))).into()
+pub(super) fn reject_certificate(why: String) -> Error {
+    CertificateError::Other(OtherError(Arc::new(CertificateRejection(why)))).into()
 }
 
 /// Returns the TLS error that an I/O error wraps, if any.
@@ -22,7 +22,7 @@ pub(crate) fn cause(error: &io::Error) -> Option<&Error> {
 /// Formats a TLS error as a readable message. rustls itself would print a [`refusal`] in its `Debug` format.
 pub(crate) fn explain(error: &Error) -> String {
     match error {
-        Error::InvalidCertificate(CertificateError::Other(other)) if other.0.is::<Refusal>() => other.0.to_string(),
+        Error::InvalidCertificate(CertificateError::Other(other)) if other.0.is::<CertificateRejection>() => other.0.to_string(),
         Error::NoCertificatesPresented => format!(
             "{error} (clients also send none if tls.ca lacks their issuer, or if their key type, such as P-521 or DSA, \
              is not supported)"

@@ -15,7 +15,7 @@ const TOKEN_BYTES_MAX: usize = 64 << 10;
 
 /// The public keys of an issuer.
 #[derive(Debug, Default)]
-pub(super) struct Keys {
+pub(super) struct KeySet {
     usable: Vec<Key>,
     /// The total number of keys in the set, including encryption keys and keys of unknown types.
     listed: usize,
@@ -45,7 +45,7 @@ struct Header {
 
 /// The reason why a token was rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refused {
+pub(super) enum TokenError {
     #[error("the token's key is not among the issuer's (oauth.jwks)")]
     UnknownKey,
     #[error("the token has a wrong signature")]
@@ -62,7 +62,7 @@ pub(super) struct Claims {
     pub(super) ends: Timestamp,
 }
 
-impl Keys {
+impl KeySet {
     /// Parses a JSON Web Key Set. A set without usable keys is valid and revokes all previous keys.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
@@ -91,25 +91,25 @@ impl Keys {
         self.usable.is_empty() && self.listed > 0
     }
 
-    pub(super) fn check(&self, token: &str, rules: &Oauth, now: Timestamp) -> Result<Claims, Refused> {
-        let malformed = || Refused::Invalid("is no signed JWT");
+    pub(super) fn check(&self, token: &str, rules: &Oauth, now: Timestamp) -> Result<Claims, TokenError> {
+        let malformed = || TokenError::Invalid("is no signed JWT");
         let (signed, signature) =
             token.rsplit_once('.').filter(|_| token.len() <= TOKEN_BYTES_MAX).ok_or_else(malformed)?;
         let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
         let decode = |part: &str| BASE64.decode(part).map_err(|_| malformed());
         let header: Header = serde_json::from_slice(&decode(header)?).map_err(|_| malformed())?;
         if header.crit.is_some() {
-            return Err(Refused::Invalid("has critical extensions"));
+            return Err(TokenError::Invalid("has critical extensions"));
         }
 
         let algorithm =
-            Algorithm::by_name(&header.alg).ok_or(Refused::Invalid("is not signed with a public key's algorithm"))?;
+            Algorithm::by_name(&header.alg).ok_or(TokenError::Invalid("is not signed with a public key's algorithm"))?;
         let mut keys = self.usable.iter().filter(|key| header.kid.is_none() || key.kid == header.kid).peekable();
-        keys.peek().ok_or(Refused::UnknownKey)?;
+        keys.peek().ok_or(TokenError::UnknownKey)?;
         let signature = decode(signature)?;
         let mut keys = keys.filter(|key| key.alg.as_ref().is_none_or(|alg| *alg == header.alg));
         if !keys.any(|key| algorithm.verify(key, signed.as_bytes(), &signature).is_some()) {
-            return Err(Refused::WrongSignature);
+            return Err(TokenError::WrongSignature);
         }
         check_claims(&serde_json::from_slice(&decode(claims)?).map_err(|_| malformed())?, rules, now)
     }
@@ -156,12 +156,12 @@ impl Algorithm {
     }
 }
 
-fn check_claims(claims: &Value, oauth: &Oauth, now: Timestamp) -> Result<Claims, Refused> {
-    let require = |holds: bool, otherwise| if holds { Ok(()) } else { Err(Refused::Invalid(otherwise)) };
+fn check_claims(claims: &Value, oauth: &Oauth, now: Timestamp) -> Result<Claims, TokenError> {
+    let require = |holds: bool, otherwise| if holds { Ok(()) } else { Err(TokenError::Invalid(otherwise)) };
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
     let time = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
     let skew = i64::from(oauth.clock_skew_seconds) * 1000;
-    let expiry = time("exp").ok_or(Refused::Invalid("has no expiry"))?;
+    let expiry = time("exp").ok_or(TokenError::Invalid("has no expiry"))?;
     let ends = if now.0 < expiry { expiry } else { expiry.saturating_add(skew) };
     require(now.0 < ends, "has expired")?;
     require(claims.get("nbf").is_none() || time("nbf").is_some_and(|from| from <= now.0 + skew), "is not valid yet")?;
@@ -173,7 +173,7 @@ fn check_claims(claims: &Value, oauth: &Oauth, now: Timestamp) -> Result<Claims,
     require(is_for_us, "is for another audience (oauth.audience)")?;
 
     let user = claims[&oauth.principal_claim].as_str().filter(|user| !user.trim().is_empty() && is_plain_name(user));
-    let user = user.ok_or(Refused::Invalid("names no user (oauth.principal_claim)"))?;
+    let user = user.ok_or(TokenError::Invalid("names no user (oauth.principal_claim)"))?;
     Ok(Claims { user: user.to_owned(), ends: Timestamp(ends) })
 }
 
@@ -188,7 +188,7 @@ mod tests {
     fn only_a_signed_current_token_for_this_cluster_names_a_user() {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
         let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": BASE64.encode(pair.public_key())});
-        let keys = Keys::parse(json!({"keys": [key]}).to_string().as_bytes()).unwrap();
+        let keys = KeySet::parse(json!({"keys": [key]}).to_string().as_bytes()).unwrap();
         let rules = Oauth { issuer: Some("us".into()), audience: vec!["kafka".into()], ..Oauth::default() };
         let part = |value: &Value| BASE64.encode(value.to_string());
         let sign = |header: &Value, claims: &Value| {

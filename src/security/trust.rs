@@ -18,8 +18,8 @@ use webpki::{EndEntityCert, KeyUsage};
 use x509_parser::prelude::X509Certificate;
 
 use super::subject::distinguished_name;
-use super::tls_error::refusal;
-use super::x509::{self, CommonName, Normalized};
+use super::tls_error::reject_certificate;
+use super::x509::{self, CommonNameFallback, NormalizedCertificate};
 
 /// The maximum RSA key size that `ring` supports for verification.
 const RSA_BITS_MAX: usize = 8192;
@@ -51,22 +51,22 @@ impl TrustStore {
         &self,
         (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         role: Role,
-        common_name: CommonName,
+        common_name: CommonNameFallback,
         now: UnixTime,
     ) -> Result<(), Error> {
         let parsed = x509::parse(leaf).ok_or(CertificateError::BadEncoding)?;
         if let Some(why) = x509::unsupported_key(&parsed, RSA_BITS_MAX) {
-            return Err(refusal(format!("the certificate {why}")));
+            return Err(reject_certificate(format!("the certificate {why}")));
         }
         if self.listed.contains(leaf) {
             return check_listed(&parsed, role, now);
         }
 
-        let normalized = Normalized::new(leaf, &parsed, common_name).ok_or(CertificateError::BadEncoding)?;
+        let normalized = NormalizedCertificate::new(leaf, &parsed, common_name).ok_or(CertificateError::BadEncoding)?;
         let rewritten = normalized.rewritten();
         let original = parsed.tbs_certificate.as_ref();
         let adapted: Vec<_> =
-            self.algorithms.all.iter().map(|inner| OverOriginal { inner: *inner, rewritten, original }).collect();
+            self.algorithms.all.iter().map(|inner| OriginalBytesVerifier { inner: *inner, rewritten, original }).collect();
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = adapted.iter().map(|it| it as _).collect();
 
         let usage = if role == Role::Client { KeyUsage::client_auth() } else { KeyUsage::server_auth() };
@@ -95,7 +95,7 @@ impl TrustStore {
             _ => {}
         }
         if let Some(why) = self.unusable_issuer(leaf, intermediates) {
-            return refusal(why);
+            return reject_certificate(why);
         }
         let why = match error {
             E::UnknownIssuer => return CertificateError::UnknownIssuer.into(),
@@ -117,9 +117,9 @@ impl TrustStore {
             E::UnsupportedSignatureAlgorithmContext(_) | E::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
                 "a certificate's signature algorithm is not supported: sign it with SHA-256 or SHA-384 (RSA-PSS needs rsa_pss_saltlen:digest)"
             }
-            other => return refusal(format!("the certificate is not valid: {other}")),
+            other => return reject_certificate(format!("the certificate is not valid: {other}")),
         };
-        refusal(why.to_owned())
+        reject_certificate(why.to_owned())
     }
 
     /// Walks the chain by issuer name and describes the first signature or issuer that cannot be used.
@@ -133,7 +133,7 @@ impl TrustStore {
 
         let mut certificate = leaf;
         for _ in 0..PATH_MAX {
-            let (issuer, is_listed) = candidates.iter().find(|(issuer, _)| x509::names_issuer(certificate, issuer))?;
+            let (issuer, is_listed) = candidates.iter().find(|(issuer, _)| x509::has_issuer_name(certificate, issuer))?;
             let name = distinguished_name(issuer.subject()).unwrap_or_default();
             if *is_listed && !x509::is_authority(issuer, self.algorithms.all) {
                 return Some(format!(
@@ -175,18 +175,18 @@ fn check_listed(certificate: &X509Certificate<'_>, role: Role, time: UnixTime) -
 
 fn wrong_purpose(role: Role) -> Error {
     let purpose = if role == Role::Client { "clientAuth" } else { "serverAuth" };
-    refusal(format!("the certificate's extended key usage lacks {purpose}: issue it with that usage"))
+    reject_certificate(format!("the certificate's extended key usage lacks {purpose}: issue it with that usage"))
 }
 
 /// Verifies the signature of a rewritten leaf certificate against the original bytes that the issuer signed.
 #[derive(Debug)]
-struct OverOriginal<'a> {
+struct OriginalBytesVerifier<'a> {
     inner: &'a dyn SignatureVerificationAlgorithm,
     rewritten: Option<&'a [u8]>,
     original: &'a [u8],
 }
 
-impl SignatureVerificationAlgorithm for OverOriginal<'_> {
+impl SignatureVerificationAlgorithm for OriginalBytesVerifier<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         // Compare pointers rather than contents, so that a copy of the rewritten leaf among the intermediates is not accepted as signed.
         let is_leaf = self.rewritten.is_some_and(|rewritten| std::ptr::eq(rewritten, message));
@@ -202,15 +202,15 @@ impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     }
 }
 
-fn normalized<'a>(der: &'a CertificateDer<'_>, common_name: CommonName) -> Result<Normalized<'a>, Error> {
+fn normalized<'a>(der: &'a CertificateDer<'_>, common_name: CommonNameFallback) -> Result<NormalizedCertificate<'a>, Error> {
     let parsed = x509::parse(der).ok_or(CertificateError::BadEncoding)?;
-    Ok(Normalized::new(der, &parsed, common_name).ok_or(CertificateError::BadEncoding)?)
+    Ok(NormalizedCertificate::new(der, &parsed, common_name).ok_or(CertificateError::BadEncoding)?)
 }
 
 pub(super) fn verify_name(
     der: &CertificateDer<'_>,
     name: &ServerName<'_>,
-    common_name: CommonName,
+    common_name: CommonNameFallback,
 ) -> Result<(), Error> {
     let normalized = normalized(der, common_name)?;
     rustls::client::verify_server_name(&ParsedCertificate::try_from(&normalized.certificate())?, name)
@@ -220,7 +220,7 @@ pub(super) fn verify_name(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServerCheck {
     /// Verifies the chain and the host name.
-    Full(CommonName),
+    Full(CommonNameFallback),
     /// Verifies only the chain, like an empty `ssl.endpoint.identification.algorithm` in Kafka.
     AnyName,
     /// Verifies only that the server holds the private key of the certificate that it presents.
@@ -236,11 +236,11 @@ pub(super) struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    fn needs_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>, common_name: CommonName) -> bool {
+    fn needs_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>, common_name: CommonNameFallback) -> bool {
         // X.509 v1 has no field for an IP address, and a loopback connection does not leave this machine.
         let is_loopback = matches!(name, ServerName::IpAddress(address) if IpAddr::from(*address).is_loopback());
         let is_local_v1 =
-            is_loopback && common_name == CommonName::Always && x509::parse(leaf).is_some_and(|it| x509::is_v1(&it));
+            is_loopback && common_name == CommonNameFallback::Always && x509::parse(leaf).is_some_and(|it| x509::is_v1(&it));
         !is_local_v1 && self.own.as_ref() != Some(leaf)
     }
 }
@@ -285,11 +285,11 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         match self.check {
             ServerCheck::AnyCertificate => {}
-            ServerCheck::AnyName => self.trust.verify((leaf, intermediates), Role::Server, CommonName::InV1, now)?,
+            ServerCheck::AnyName => self.trust.verify((leaf, intermediates), Role::Server, CommonNameFallback::InV1, now)?,
             ServerCheck::Full(common_name) => {
                 // An IP address never matches a CN, so name constraints need not apply to the CN when connecting by IP address.
                 let constrained =
-                    if matches!(name, ServerName::IpAddress(_)) { CommonName::Never } else { common_name };
+                    if matches!(name, ServerName::IpAddress(_)) { CommonNameFallback::Never } else { common_name };
                 self.trust.verify((leaf, intermediates), Role::Server, constrained, now)?;
                 if self.needs_name(leaf, name, common_name) {
                     verify_name(leaf, name, common_name)?;
@@ -307,12 +307,12 @@ pub(super) struct ClientVerifier {
     trust: Arc<TrustStore>,
     is_required: bool,
     /// Whether the CN is treated as a host name. Set to [`CommonName::InV1`] if the caller verifies a name after the handshake.
-    common_name: CommonName,
+    common_name: CommonNameFallback,
     hints: Vec<DistinguishedName>,
 }
 
 impl ClientVerifier {
-    pub(super) fn new(trust: &Arc<TrustStore>, is_required: bool, common_name: CommonName) -> Self {
+    pub(super) fn new(trust: &Arc<TrustStore>, is_required: bool, common_name: CommonNameFallback) -> Self {
         // Java clients present a certificate only if the server lists that certificate's issuer.
         let mut names = Vec::new();
         for certificate in trust.listed.iter().filter_map(|der| x509::parse(der)) {

@@ -50,7 +50,7 @@ fn store(listed: &[&Party]) -> Arc<TrustStore> {
 
 fn as_client(listed: &[&Party], chain: &[&Party]) -> Result<(), String> {
     let intermediates: Vec<_> = chain[1..].iter().map(|party| party.der.clone()).collect();
-    let verifier = ClientVerifier::new(&store(listed), true, CommonName::Never);
+    let verifier = ClientVerifier::new(&store(listed), true, CommonNameFallback::Never);
     verifier.verify_client_cert(&chain[0].der, &intermediates, UnixTime::now()).map(drop).map_err(|it| explain(&it))
 }
 
@@ -97,7 +97,7 @@ fn dates_apply_to_v1_and_to_listed_certificates() {
 #[test]
 fn the_common_name_counts_only_without_a_subject_alt_name() {
     let ca = issue("ca", CA, None);
-    let (java, broker) = (ServerCheck::Full(CommonName::Always), ServerCheck::Full(CommonName::InV1));
+    let (java, broker) = (ServerCheck::Full(CommonNameFallback::Always), ServerCheck::Full(CommonNameFallback::InV1));
     let (old, plain) = (v1("kafka.test", Some(&ca)), issue("kafka.test", IsCa::ExplicitNoCa, Some(&ca)));
     let named = issue_with("kafka.test", Some(&ca), |params| {
         params.subject_alt_names = vec![rcgen::SanType::DnsName("other.test".try_into().unwrap())];
@@ -117,6 +117,6 @@ fn name_constraints_apply_to_a_common_name_that_is_used_as_a_host_name() {
         params.name_constraints = Some(rcgen::NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
         params.is_ca = CA;
     });
-    let is_accepted = |host| is_server(&ca, &v1(host, Some(&ca)), host, ServerCheck::Full(CommonName::Always));
+    let is_accepted = |host| is_server(&ca, &v1(host, Some(&ca)), host, ServerCheck::Full(CommonNameFallback::Always));
     assert_eq!(["kafka.shop.test", "kafka.bank.test"].map(is_accepted), [true, false]);
 }

@@ -32,7 +32,7 @@ pub(super) fn is_v1(certificate: &X509Certificate<'_>) -> bool {
 }
 
 /// Returns whether the certificate's issuer name equals the subject of `issuer`. Does not verify the signature.
-pub(super) fn names_issuer(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+pub(super) fn has_issuer_name(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     certificate.issuer().as_raw() == issuer.subject().as_raw()
 }
 
@@ -51,7 +51,7 @@ pub(super) fn is_authority(
     // `ring` cannot verify SHA-1 signatures, which are common in old roots, or RSA-PSS signatures with a long salt.
     let is_unverifiable = unsupported_signature(certificate).is_some()
         || certificate.signature_algorithm.algorithm == OID_PKCS1_RSASSAPSS;
-    names_issuer(certificate, certificate) && (is_self_signed || is_unverifiable)
+    has_issuer_name(certificate, certificate) && (is_self_signed || is_unverifiable)
 }
 
 /// Returns the cause and the fix if the crypto provider cannot use a certificate's key.
@@ -90,7 +90,7 @@ pub(super) fn unsupported_signature(certificate: &X509Certificate<'_>) -> Option
 
 /// Controls when the subject's CN is used in place of a missing subjectAltName.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CommonName {
+pub(super) enum CommonNameFallback {
     Never,
     /// Use the CN only in X.509 v1 certificates, which cannot have a subjectAltName.
     InV1,
@@ -99,19 +99,19 @@ pub(super) enum CommonName {
 }
 
 /// A certificate in the form that webpki accepts: version 3, with its host name in a subjectAltName.
-pub(super) struct Normalized<'a> {
+pub(super) struct NormalizedCertificate<'a> {
     der: Cow<'a, [u8]>,
     /// The byte range of the TBSCertificate in `der`, if the certificate was rewritten.
     rewritten: Option<Range<usize>>,
 }
 
-impl<'a> Normalized<'a> {
-    pub(super) fn new(der: &'a [u8], certificate: &X509Certificate<'_>, common_name: CommonName) -> Option<Self> {
+impl<'a> NormalizedCertificate<'a> {
+    pub(super) fn new(der: &'a [u8], certificate: &X509Certificate<'_>, common_name: CommonNameFallback) -> Option<Self> {
         let is_v1 = is_v1(certificate);
         let uses_common_name = match common_name {
-            CommonName::Never => false,
-            CommonName::InV1 => is_v1,
-            CommonName::Always => certificate.subject_alternative_name().is_ok_and(|names| {
+            CommonNameFallback::Never => false,
+            CommonNameFallback::InV1 => is_v1,
+            CommonNameFallback::Always => certificate.subject_alternative_name().is_ok_and(|names| {
                 names.is_none_or(|it| !it.value.general_names.iter().any(|it| matches!(it, GeneralName::DNSName(_))))
             }),
         };

@@ -16,9 +16,9 @@ use super::call::{Call, reply};
 use super::context::Context;
 use super::handlers::api_versions;
 use super::listener::OpenListener;
-use super::reply::{ConnectionError, Reply, other_protocol};
+use super::reply::{ConnectionError, Reply, detect_other_protocol};
 use super::session::Session;
-use super::sign_in::{SIGN_IN_TIME_MAX, SignIn};
+use super::sign_in::{AUTHENTICATION_TIMEOUT, SaslState};
 use crate::config::Protocol;
 use crate::machine::access::Quota;
 use crate::net::Connection;
@@ -34,26 +34,26 @@ const REQUESTS_MAX: usize = 16;
 /// The maximum time that the connection rate quota delays a connection. Kafka uses the same value.
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for a rejected client to close the connection first. kafka-python discards a response if it reads the response and EOF together.
-const REFUSAL_LINGER: Duration = Duration::from_millis(100);
+const REJECTION_LINGER: Duration = Duration::from_millis(100);
 
 /// A connection that has passed admission and is ready to serve requests.
-pub(super) struct Admitted {
+pub(super) struct AdmittedConnection {
     pub(super) connection: Connection,
     pub(super) session: Arc<Session>,
-    pub(super) sign_in: SignIn,
+    pub(super) sign_in: SaslState,
 }
 
 /// Counts a connection as unauthenticated until dropped. A listener's unauthenticated connections are limited to half of the broker's connection limit, so that they cannot lock out the clients of other listeners.
-struct Stranger<'a>(&'a OpenListener);
+struct UnauthenticatedGuard<'a>(&'a OpenListener);
 
-impl<'a> Stranger<'a> {
+impl<'a> UnauthenticatedGuard<'a> {
     fn count(listener: &'a OpenListener, connections_max: usize) -> Option<Self> {
         let counted = Self(listener);
         (listener.strangers.fetch_add(1, Relaxed) < connections_max.div_ceil(2)).then_some(counted)
     }
 }
 
-impl Drop for Stranger<'_> {
+impl Drop for UnauthenticatedGuard<'_> {
     fn drop(&mut self) {
         self.0.strangers.fetch_sub(1, Relaxed);
     }
@@ -64,17 +64,17 @@ pub(super) async fn admit(
     context: &Arc<Context>,
     listener: Arc<OpenListener>,
     connection: Connection,
-) -> Result<Option<Admitted>, ConnectionError> {
-    pace(context, connection.peer.ip().to_canonical()).await?;
+) -> Result<Option<AdmittedConnection>, ConnectionError> {
+    throttle_connection(context, connection.peer.ip().to_canonical()).await?;
 
     let session = Session::new(listener, context.security.anonymous());
-    let anonymous = Admitted { connection, session, sign_in: SignIn::default() };
+    let anonymous = AdmittedConnection { connection, session, sign_in: SaslState::default() };
     if anonymous.session.listener.config.protocol == Protocol::Plaintext {
         return Ok(Some(anonymous));
     }
 
     let listener = Arc::clone(&anonymous.session.listener);
-    let Some(_stranger) = Stranger::count(&listener, context.limits.connections) else {
+    let Some(_stranger) = UnauthenticatedGuard::count(&listener, context.limits.connections) else {
         context.metrics.connections_refused.inc();
         return Err(ConnectionError::Refused(
             "too many unauthenticated connections on this listener".to_owned(),
@@ -82,7 +82,7 @@ pub(super) async fn admit(
     };
 
     // Box the future so that it does not enlarge the connection's task for the connection's whole lifetime.
-    match timeout(SIGN_IN_TIME_MAX, Box::pin(identify(context, anonymous))).await {
+    match timeout(AUTHENTICATION_TIMEOUT, Box::pin(authenticate(context, anonymous))).await {
         Ok(Err(ConnectionError::Io(error))) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
         // Convert the error to `Refused`, which is rate-limited per client, so that an unauthenticated client cannot flood the log.
         Ok(Err(error)) if !error.is_incompatible() && !matches!(error, ConnectionError::Io(_)) => {
@@ -93,13 +93,13 @@ pub(super) async fn admit(
         }
         Ok(identified) => identified,
         Err(_) => {
-            Err(ConnectionError::Refused(format!("handshake and authentication timed out after {} s", SIGN_IN_TIME_MAX.as_secs())))
+            Err(ConnectionError::Refused(format!("handshake and authentication timed out after {} s", AUTHENTICATION_TIMEOUT.as_secs())))
         }
     }
 }
 
 /// Delays a connection to enforce the connection rate quota of its IP address. A connection that would wait too long is rejected and does not count against the quota.
-async fn pace(context: &Context, address: IpAddr) -> Result<(), ConnectionError> {
+async fn throttle_connection(context: &Context, address: IpAddr) -> Result<(), ConnectionError> {
     let Some(rate) = context.controller.read(|it| it.access().quotas.of_address(address)) else { return Ok(()) };
     let (buckets, now) = (&context.security.quotas, Instant::now());
     let bucket = buckets.of((Quota::Connections, address), rate.get(), CONNECTION_DELAY_MAX);
@@ -117,7 +117,7 @@ async fn pace(context: &Context, address: IpAddr) -> Result<(), ConnectionError>
     Ok(())
 }
 
-async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option<Admitted>, ConnectionError> {
+async fn authenticate(context: &Arc<Context>, mut client: AdmittedConnection) -> Result<Option<AdmittedConnection>, ConnectionError> {
     let (listener, security, peer) = (Arc::clone(&client.session.listener), &context.security, client.connection.peer);
     let audit = |session: &Session, allowed, detail: &str| {
         if let Some(audit) = &security.audit {
@@ -152,13 +152,13 @@ async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option
 
     if listener.config.protocol.has_sasl() {
         for _ in 0..REQUESTS_MAX {
-            if !answer_next(context, &mut client).await? {
-                drop(timeout(REFUSAL_LINGER, client.connection.reader.read_u8()).await);
+            if !handle_unauthenticated_request(context, &mut client).await? {
+                drop(timeout(REJECTION_LINGER, client.connection.reader.read_u8()).await);
                 client.connection.writer.shutdown().await?;
                 return Ok(None);
             }
             if let Some(principal) = client.sign_in.principal.clone() {
-                return Ok(Some(Admitted { session: Session::new(listener, principal), ..client }));
+                return Ok(Some(AdmittedConnection { session: Session::new(listener, principal), ..client }));
             }
         }
         return Err(ConnectionError::Refused(format!("the client did not authenticate within {REQUESTS_MAX} requests")));
@@ -167,8 +167,8 @@ async fn identify(context: &Arc<Context>, mut client: Admitted) -> Result<Option
 }
 
 /// Handles one request from an unauthenticated client. Returns whether the connection stays open.
-async fn answer_next(context: &Arc<Context>, client: &mut Admitted) -> Result<bool, ConnectionError> {
-    let Admitted { connection, session, sign_in } = client;
+async fn handle_unauthenticated_request(context: &Arc<Context>, client: &mut AdmittedConnection) -> Result<bool, ConnectionError> {
+    let AdmittedConnection { connection, session, sign_in } = client;
     let (header, body) = match RequestHeader::decode(read_frame(connection).await?) {
         Ok(parts) => parts,
         Err(HeaderError::Version { api: ApiKey::ApiVersions, correlation_id, .. }) => {
@@ -179,7 +179,7 @@ async fn answer_next(context: &Arc<Context>, client: &mut Admitted) -> Result<bo
     context.metrics.request(header.api.key());
 
     let call = Call::new(context, header, (connection.peer, 0), session);
-    if call.header.api == ApiKey::ApiVersions && !sign_in.is_under_way() {
+    if call.header.api == ApiKey::ApiVersions && !sign_in.is_in_progress() {
         let response = api_versions::handle(&call, decode_request(body, call.version())?).await;
         return write(connection, call.reply(&response)).await;
     }
@@ -188,7 +188,7 @@ async fn answer_next(context: &Arc<Context>, client: &mut Admitted) -> Result<bo
     }
 
     // After SaslHandshake v0, SASL messages have only a size prefix and no Kafka header, so a failure cannot carry an error message.
-    while call.header.api == ApiKey::SaslHandshake && call.version() == 0 && sign_in.is_under_way() {
+    while call.header.api == ApiKey::SaslHandshake && call.version() == 0 && sign_in.is_in_progress() {
         let response = sign_in.step(&call, &read_frame(connection).await?).await;
         let size = u32::try_from(response.auth_bytes.len()).expect("a SASL message is small").to_be_bytes();
         let frame = Reply::Frame(vec![Bytes::copy_from_slice(&size), response.auth_bytes]);
@@ -206,7 +206,7 @@ async fn read_frame(connection: &mut Connection) -> Result<Bytes, ConnectionErro
     let size = usize::try_from(u32::from_be_bytes(front)).unwrap_or(usize::MAX);
     if size > FRAME_BYTES_MAX {
         let too_large = FrameError::TooLarge { size, max: FRAME_BYTES_MAX }.into();
-        return Err(other_protocol(&front).map_or(too_large, ConnectionError::Foreign));
+        return Err(detect_other_protocol(&front).map_or(too_large, ConnectionError::Foreign));
     }
     let mut frame = vec![0; size];
     connection.reader.read_exact(&mut frame).await?;

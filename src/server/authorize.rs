@@ -16,7 +16,7 @@ use crate::security::audit::Event;
 const AUDITED_DENIALS_MAX: u32 = 100;
 
 /// Encodes operations as the `authorized_operations` bit field, which has one bit per operation code.
-fn bits(operations: impl Iterator<Item = Operation>) -> i32 {
+fn operation_bits(operations: impl Iterator<Item = Operation>) -> i32 {
     operations.fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
@@ -33,7 +33,7 @@ impl Call {
         Client { principal: self.session.principal.name(), address: self.peer.ip() }
     }
 
-    fn by_acls(&self, operation: Operation, kind: ResourceType, allows: impl FnOnce(&Acls) -> bool) -> bool {
+    fn evaluate_acls(&self, operation: Operation, kind: ResourceType, allows: impl FnOnce(&Acls) -> bool) -> bool {
         let api = self.header.api;
         debug_assert!(checks(api).contains(&(operation, kind)), "{operation} {kind} is not in the table for {api}");
         !self.is_restricted() || self.context.controller.read(|controller| allows(&controller.access().acls))
@@ -42,7 +42,7 @@ impl Call {
     /// Returns whether the client is authorized to perform `operation` on the named resource.
     #[must_use]
     pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        self.by_acls(operation, kind, |acls| acls.allows(self.client(), operation, kind, name))
+        self.evaluate_acls(operation, kind, |acls| acls.allows(self.client(), operation, kind, name))
     }
 
     /// Returns whether the client is authorized to perform `operation` on the cluster.
@@ -61,7 +61,7 @@ impl Call {
     #[must_use]
     pub fn may_some_topic(&self, operation: Operation) -> bool {
         let kind = ResourceType::Topic;
-        self.by_acls(operation, kind, |acls| acls.allows_some(self.client(), operation, kind))
+        self.evaluate_acls(operation, kind, |acls| acls.allows_some(self.client(), operation, kind))
     }
 
     /// Returns the operations that the client may perform on a resource, as an `authorized_operations` bit field.
@@ -69,10 +69,10 @@ impl Call {
     pub fn authorized_operations(&self, kind: ResourceType, name: &str) -> i32 {
         let all = operations(kind).iter().copied();
         if !self.is_restricted() {
-            return bits(all);
+            return operation_bits(all);
         }
         self.context.controller.read(|controller| {
-            bits(all.filter(|operation| controller.access().acls.allows(self.client(), *operation, kind, name)))
+            operation_bits(all.filter(|operation| controller.access().acls.allows(self.client(), *operation, kind, name)))
         })
     }
 
@@ -104,7 +104,7 @@ impl Call {
     /// Authorizes an operation on a topic. Permission for the same operation on the cluster is also sufficient.
     pub fn check_topic_or_cluster(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
         let kind = ResourceType::Topic;
-        self.decided(self.may_cluster(operation) || self.may(operation, kind, name), operation, kind, name)
+        self.record_decision(self.may_cluster(operation) || self.may(operation, kind, name), operation, kind, name)
     }
 
     /// Authorizes an operation on a group.
@@ -123,10 +123,10 @@ impl Call {
     }
 
     fn check(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ErrorCode> {
-        self.decided(self.may(operation, kind, name), operation, kind, name)
+        self.record_decision(self.may(operation, kind, name), operation, kind, name)
     }
 
-    fn decided(&self, allowed: bool, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ErrorCode> {
+    fn record_decision(&self, allowed: bool, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ErrorCode> {
         use Operation::{Alter, AlterConfigs, Delete, Describe, IdempotentWrite, Read, Write};
         if let Some(audit) = &self.context.security.audit {
             let is_data = matches!(operation, Read | Write | IdempotentWrite)

@@ -45,7 +45,7 @@ impl Session {
 }
 
 impl Context {
-    fn here(&self) -> BrokerEndpoint {
+    fn local_endpoint(&self) -> BrokerEndpoint {
         BrokerEndpoint {
             id: self.broker,
             host: self.advertised_host.as_str().into(),
@@ -58,7 +58,7 @@ impl Context {
     #[must_use]
     pub fn endpoint(&self, broker: BrokerId) -> Option<BrokerEndpoint> {
         if broker == self.broker {
-            return Some(self.here());
+            return Some(self.local_endpoint());
         }
         self.controller.read(|controller| {
             let endpoints = controller.broker(broker)?.endpoints.as_ref()?;
@@ -89,13 +89,13 @@ impl Context {
     /// Returns whether a broker is alive, meaning that it is reachable from this broker or that another broker reports it as reachable.
     #[must_use]
     pub fn is_alive(&self, broker: BrokerId) -> bool {
-        broker == self.broker || self.node.is_heard_of(broker)
+        broker == self.broker || self.node.is_reported_alive(broker)
     }
 
     /// Returns the ids of all live brokers.
     #[must_use]
     pub fn alive(&self) -> BTreeSet<BrokerId> {
-        self.node.heard_of().into_iter().chain([self.broker]).collect()
+        self.node.reported_alive().into_iter().chain([self.broker]).collect()
     }
 
     /// Returns the leader of a partition and its term, as far as this broker knows.
@@ -105,7 +105,7 @@ impl Context {
             return Some((self.broker, term));
         }
         // Do not report this broker as the leader while it cannot serve the partition, for example right after its election.
-        self.node.told_leader(id).filter(|(leader, _)| *leader != self.broker)
+        self.node.leader_for_clients(id).filter(|(leader, _)| *leader != self.broker)
     }
 
     /// Returns the brokers whose voting replicas were behind the partition leader at the leader's last check.
@@ -130,7 +130,7 @@ impl Context {
     /// Returns the controller id to report in Metadata responses: the controller leader or, if there is none, this broker, which waits for a leader and forwards requests to it. As in Kafka, the id is never -1, because librdkafka would not retry.
     #[must_use]
     pub fn controller_for_clients(&self) -> i32 {
-        let told = self.node.told_leader(PartitionId::CONTROLLER);
+        let told = self.node.leader_for_clients(PartitionId::CONTROLLER);
         told.map_or(self.broker, |(leader, _)| leader).0
     }
 

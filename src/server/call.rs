@@ -58,7 +58,7 @@ impl Call {
         let (context, session) = (Arc::clone(context), Arc::clone(session));
         let denials = context.security.audit.is_some().then(Arc::default);
         let call = Self { context, header, peer, connection, session, is_enforced, quotas, denials };
-        call.take(Quota::RequestTime, 100.0 * call.session.take_busy().as_secs_f64());
+        call.charge_amount(Quota::RequestTime, 100.0 * call.session.take_busy().as_secs_f64());
         call
     }
 
@@ -90,10 +90,10 @@ impl Call {
 
     /// Charges `amount` to the client's quota. If the quota is exceeded, mutes the connection and returns `true`.
     pub(super) fn charge(&self, quota: Quota, amount: usize) -> bool {
-        self.take(quota, amount as f64)
+        self.charge_amount(quota, amount as f64)
     }
 
-    fn take(&self, quota: Quota, amount: f64) -> bool {
+    fn charge_amount(&self, quota: Quota, amount: f64) -> bool {
         let Some(bucket) = self.bucket(quota) else { return false };
         let security = &self.context.security;
         let debt = security.quotas.take(bucket, amount, Instant::now());

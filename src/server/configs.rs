@@ -3,8 +3,8 @@
 //! These configs are read-only. Defaults for topic configs are stored in the controller instead and can change at runtime.
 
 use crate::config::Config;
-use crate::machine::controller::Controller;
-use crate::machine::topic_config::Kind;
+use crate::machine::controller::ClusterMetadata;
+use crate::machine::topic_config::ConfigType;
 use crate::security::ADMIN;
 
 /// The name of the config for the default replication factor.
@@ -21,7 +21,7 @@ pub struct BrokerConfig {
     /// The config value as a string.
     pub value: String,
     /// The config's data type.
-    pub kind: Kind,
+    pub kind: ConfigType,
     /// Whether the value is reported as set by the operator rather than as a default.
     pub is_set: bool,
     /// The documentation string that DescribeConfigs returns.
@@ -30,7 +30,7 @@ pub struct BrokerConfig {
 
 /// Returns the default replication factor: 3, which tolerates one broker failure, or fewer if fewer brokers are available for placement.
 #[must_use]
-pub fn default_replication_factor(controller: &Controller) -> i16 {
+pub fn default_replication_factor(controller: &ClusterMetadata) -> i16 {
     i16::try_from(controller.placeable_brokers().take(3).count()).expect("at most three")
 }
 
@@ -38,21 +38,21 @@ pub fn default_replication_factor(controller: &Controller) -> i16 {
 #[must_use]
 pub fn broker_configs(config: &Config, advertised_host: &str, advertised_port: i32) -> Vec<BrokerConfig> {
     let mut all = fixed_configs(config, advertised_host, advertised_port);
-    all.extend(limits(config));
+    all.extend(file_configs(config));
     if config.security.has_super_user() {
         let admin = config.security.admin_password.as_ref().map(|_| format!("User:{ADMIN}"));
         let users = admin.into_iter().chain(config.security.super_users.clone()).collect::<Vec<_>>().join(";");
-        all.push(chosen(SUPER_USERS, Kind::String, users, "The principals that bypass all ACL checks."));
+        all.push(explicit_config(SUPER_USERS, ConfigType::String, users, "The principals that bypass all ACL checks."));
     }
     all.sort_by_key(|config| config.name);
     all
 }
 
-fn chosen(name: &'static str, kind: Kind, value: String, doc: &'static str) -> BrokerConfig {
+fn explicit_config(name: &'static str, kind: ConfigType, value: String, doc: &'static str) -> BrokerConfig {
     BrokerConfig { name, value, kind, is_set: true, doc }
 }
 
-fn given(name: &'static str, kind: Kind, value: &str, doc: &'static str) -> BrokerConfig {
+fn default_config(name: &'static str, kind: ConfigType, value: &str, doc: &'static str) -> BrokerConfig {
     BrokerConfig { name, value: value.to_owned(), kind, is_set: false, doc }
 }
 
@@ -65,22 +65,22 @@ fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
     let listen = listeners.iter().map(|it| format!("{}://{}", it.name, it.listen)).collect::<Vec<_>>().join(",");
     let id = config.broker.id.to_string();
     vec![
-        chosen("advertised.listeners", Kind::List, advertised, "The addresses advertised to clients."),
-        chosen("broker.id", Kind::Int, id.clone(), "This broker's id."),
-        given("delete.topic.enable", Kind::Boolean, "true", "Topics can be deleted."),
-        given(
+        explicit_config("advertised.listeners", ConfigType::List, advertised, "The addresses advertised to clients."),
+        explicit_config("broker.id", ConfigType::Int, id.clone(), "This broker's id."),
+        default_config("delete.topic.enable", ConfigType::Boolean, "true", "Topics can be deleted."),
+        default_config(
             "inter.broker.protocol.version",
-            Kind::String,
+            ConfigType::String,
             "4.4-IV0",
             "The Kafka release whose protocol versions this broker reports.",
         ),
-        chosen("listeners", Kind::List, listen, "The addresses that this broker listens on."),
-        chosen("log.dirs", Kind::List, data_dir, "The directory in which this broker stores its data."),
-        given("max.request.partition.size.limit", Kind::Int, "2000", "The maximum number of partitions in a DescribeTopicPartitions response."),
-        chosen("node.id", Kind::Int, id, "This broker's id."),
-        chosen(
+        explicit_config("listeners", ConfigType::List, listen, "The addresses that this broker listens on."),
+        explicit_config("log.dirs", ConfigType::List, data_dir, "The directory in which this broker stores its data."),
+        default_config("max.request.partition.size.limit", ConfigType::Int, "2000", "The maximum number of partitions in a DescribeTopicPartitions response."),
+        explicit_config("node.id", ConfigType::Int, id, "This broker's id."),
+        explicit_config(
             "process.roles",
-            Kind::List,
+            ConfigType::List,
             "broker,controller".to_owned(),
             "Every broker serves clients and can lead the controller.",
         ),
@@ -90,105 +90,105 @@ fn fixed_configs(config: &Config, host: &str, port: i32) -> Vec<BrokerConfig> {
 /// A function that reads a config's value from the configuration file.
 type Value = fn(&Config) -> String;
 /// The configs that can be set in the configuration file, as (name, type, value, documentation).
-const ROWS: &[(&str, Kind, Value, &str)] = &[
+const FILE_CONFIGS: &[(&str, ConfigType, Value, &str)] = &[
     (
         "auto.create.topics.enable",
-        Kind::Boolean,
+        ConfigType::Boolean,
         |c| c.topics.auto_create.to_string(),
         "Whether a Metadata request automatically creates a topic that does not exist.",
     ),
     (
         "connections.max.idle.ms",
-        Kind::Long,
+        ConfigType::Long,
         |c| (u64::from(c.limits.idle_seconds) * 1000).to_string(),
         "The time after which an idle connection is closed.",
     ),
     (
         DEFAULT_REPLICATION,
-        Kind::Int,
+        ConfigType::Int,
         // If unset, the default depends on the number of brokers, and DescribeConfigs fills it in.
         |c| c.topics.replication_factor.map(|factor| factor.to_string()).unwrap_or_default(),
         "The default replication factor for new topics.",
     ),
     (
         "fetch.max.bytes",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.limits.fetch_bytes.to_string(),
         "The maximum number of record bytes in a fetch response. The first batch is returned even if it is larger.",
     ),
     (
         "group.consumer.heartbeat.interval.ms",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.groups.consumer_heartbeat_interval_ms.to_string(),
         "The heartbeat interval for group members that use the consumer protocol.",
     ),
     (
         "group.consumer.session.timeout.ms",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.groups.consumer_session_timeout_ms.to_string(),
         "The session timeout for group members that use the consumer protocol.",
     ),
     (
         "group.initial.rebalance.delay.ms",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.groups.initial_rebalance_delay_ms.to_string(),
         "How long the first rebalance of an empty group waits for more members to join.",
     ),
     (
         "group.max.session.timeout.ms",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.groups.session_timeout_max_ms.to_string(),
         "The maximum session timeout that a group member may request.",
     ),
-    ("group.max.size", Kind::Int, |c| c.groups.members.to_string(), "The maximum number of members in a group."),
+    ("group.max.size", ConfigType::Int, |c| c.groups.members.to_string(), "The maximum number of members in a group."),
     (
         "group.min.session.timeout.ms",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.groups.session_timeout_min_ms.to_string(),
         "The minimum session timeout that a group member may request.",
     ),
-    ("max.connections", Kind::Int, |c| c.limits.connections.to_string(), "The maximum number of client connections."),
+    ("max.connections", ConfigType::Int, |c| c.limits.connections.to_string(), "The maximum number of client connections."),
     (
         "max.incremental.fetch.session.cache.slots",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.limits.fetch_sessions.to_string(),
         "The maximum number of incremental fetch sessions.",
     ),
-    ("num.partitions", Kind::Int, |c| c.topics.partitions.to_string(), "The default partition count for new topics."),
+    ("num.partitions", ConfigType::Int, |c| c.topics.partitions.to_string(), "The default partition count for new topics."),
     (
         "offsets.retention.minutes",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.groups.offsets_retention_minutes.to_string(),
         "How long the committed offsets of an empty group are retained.",
     ),
     (
         "producer.id.expiration.ms",
-        Kind::Long,
+        ConfigType::Long,
         |c| (u64::from(c.limits.producer_idle_seconds) * 1000).to_string(),
         "The time after which the state of an idle idempotent producer expires.",
     ),
-    ("socket.request.max.bytes", Kind::Int, |c| c.limits.request_bytes.to_string(), "The maximum request size."),
+    ("socket.request.max.bytes", ConfigType::Int, |c| c.limits.request_bytes.to_string(), "The maximum request size."),
     (
         "transaction.max.timeout.ms",
-        Kind::Int,
+        ConfigType::Int,
         |c| c.transactions.timeout_max_ms.to_string(),
         "The maximum transaction timeout that a producer may request.",
     ),
     (
         "transaction.partition.verification.enable",
-        Kind::Boolean,
+        ConfigType::Boolean,
         |c| c.transactions.verify_partitions.to_string(),
         "Whether a leader verifies that its partition is in the transaction before it accepts transactional records.",
     ),
 ];
 
-fn limits(config: &Config) -> Vec<BrokerConfig> {
+fn file_configs(config: &Config) -> Vec<BrokerConfig> {
     let default = Config::default();
-    let row = |&(name, kind, value, doc): &(&'static str, Kind, Value, &'static str)| {
+    let row = |&(name, kind, value, doc): &(&'static str, ConfigType, Value, &'static str)| {
         let (value, usual) = (value(config), value(&default));
         BrokerConfig { name, is_set: value != usual, value, kind, doc }
     };
-    ROWS.iter().map(row).collect()
+    FILE_CONFIGS.iter().map(row).collect()
 }
 
 #[cfg(test)]

@@ -16,15 +16,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
-use super::admission::Admitted;
+use super::admission::AdmittedConnection;
 use super::context::Context;
 use super::dispatch::{self, Peer};
 use super::handlers::batch_sampler::BatchSampler;
 use super::memory::MemoryPermit;
-use super::reply::{ConnectionError, Reply, Slot, other_protocol};
+use super::reply::{ConnectionError, Reply, ReplySlot, detect_other_protocol};
 use super::session::Session;
-use super::sign_in::SignIn;
-use super::stop::Stop;
+use super::sign_in::SaslState;
+use super::stop::ShutdownSignal;
 use crate::metrics::report::SlowRequest;
 use crate::net::{Connection, Reader, Writer};
 use crate::protocol::api::ApiKey;
@@ -37,11 +37,11 @@ const REPLY_BYTES_WAITING_MAX: usize = 1 << 20;
 /// Replies below this size do not count toward the limit on queued bytes, because [`REPLIES_WAITING_MAX`] already bounds them.
 const REPLY_BYTES_COUNTED: usize = 4 << 10;
 /// The initial memory reservation for a frame, which grows as bytes arrive. It is small enough that most of the budget stays free even if every connection announces a large frame.
-const FIRST_ROOM_BYTES: usize = 8 << 10;
+const INITIAL_FRAME_BUFFER_BYTES: usize = 8 << 10;
 /// The read buffer size of an idle connection.
-const IDLE_ROOM_BYTES: usize = 4 << 10;
+const IDLE_BUFFER_BYTES: usize = 4 << 10;
 /// How long a connection keeps a read buffer sized for its previous frame before it shrinks the buffer.
-const ROOM_KEPT: Duration = Duration::from_secs(1);
+const BUFFER_KEEP_TIME: Duration = Duration::from_secs(1);
 /// Leftover bytes of the next frame are copied to a new buffer if they are fewer than this limit.
 const MOVED_BYTES_MAX: usize = 64 << 10;
 /// The interval at which a frame's progress is checked. While other frames wait for memory, a frame that has outgrown its initial reservation must receive [`PACE_BYTES`] per interval.
@@ -53,13 +53,13 @@ const READ_AHEAD_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of slices in one vectored write.
 const SLICES_PER_WRITE: usize = 64;
 /// The threshold for recording a request as slow. APIs that wait by design (for records, for group members or after a wrong password) are exempt.
-const SLOW: Duration = Duration::from_millis(100);
-const MEANT_TO_WAIT: [ApiKey; 4] = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::SaslAuthenticate];
+const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_millis(100);
+const LONG_POLL_APIS: [ApiKey; 4] = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::SaslAuthenticate];
 const PRINCIPAL_CHARS_MAX: usize = 200;
 
 /// A queued reply slot, together with the memory permits that its request holds.
-struct Queued {
-    slot: Slot,
+struct QueuedReply {
+    slot: ReplySlot,
     api_key: i16,
     read_at: Instant,
     _memory: MemoryPermit,
@@ -70,8 +70,8 @@ struct Queued {
 ///
 /// # Errors
 /// Returns the reason why the connection ended, unless the peer closed it normally.
-pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop) -> Result<(), ConnectionError> {
-    let Admitted { connection, session, sign_in } = admitted;
+pub(super) async fn serve(context: Arc<Context>, admitted: AdmittedConnection, stop: &ShutdownSignal) -> Result<(), ConnectionError> {
+    let AdmittedConnection { connection, session, sign_in } = admitted;
     let Connection { reader, writer, peer, .. } = connection;
     let (slots, queue) = mpsc::channel(REPLIES_WAITING_MAX);
     // Set to true when the peer disconnects or the broker shuts down, so that waiting fetches return immediately.
@@ -84,7 +84,7 @@ pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop
         samples: BatchSampler::default(),
     };
 
-    let mut frames = Frames::new(reader);
+    let mut frames = FrameReader::new(reader);
     let reading = async {
         let outcome = read_requests(&context, &peer, sign_in, &mut frames, &slots, stop).await;
         drop(slots);
@@ -107,10 +107,10 @@ pub(super) async fn serve(context: Arc<Context>, admitted: Admitted, stop: &Stop
 async fn read_requests(
     context: &Arc<Context>,
     peer: &Peer,
-    mut sign_in: SignIn,
-    frames: &mut Frames,
-    slots: &mpsc::Sender<Queued>,
-    stop: &Stop,
+    mut sign_in: SaslState,
+    frames: &mut FrameReader,
+    slots: &mpsc::Sender<QueuedReply>,
+    stop: &ShutdownSignal,
 ) -> Result<(), ConnectionError> {
     let room = Arc::new(Semaphore::new(REPLY_BYTES_WAITING_MAX));
     let mut stopped = pin!(stop.wait());
@@ -127,16 +127,16 @@ async fn read_requests(
         let slot = dispatch::dispatch(context, peer, &mut sign_in, frame, &mut memory).await?;
 
         // Do not execute requests that were pipelined after a request that closes the connection.
-        let is_last = matches!(slot, Slot::Ready(Reply::Last(_)));
-        if let Slot::Ready(_) = slot {
-            note_answer(context, peer, api_key, read_at);
+        let is_last = matches!(slot, ReplySlot::Ready(Reply::Last(_)));
+        if let ReplySlot::Ready(_) = slot {
+            record_latency(context, peer, api_key, read_at);
         }
         let waiting = match queued_bytes(&slot) {
             0 => None,
             bytes => Arc::clone(&room).acquire_many_owned(bytes).await.ok(),
         };
         // The send fails if the writer has exited because the peer stopped reading or a reply closed the connection.
-        let queued = Queued { slot, api_key, read_at, _memory: memory, _waiting: waiting };
+        let queued = QueuedReply { slot, api_key, read_at, _memory: memory, _waiting: waiting };
         if slots.send(queued).await.is_err() || is_last {
             break;
         }
@@ -145,13 +145,13 @@ async fn read_requests(
 }
 
 /// Records a request's latency, and adds the request to the slow request history if it was slow.
-fn note_answer(context: &Context, peer: &Peer, api_key: i16, read_at: Instant) {
+fn record_latency(context: &Context, peer: &Peer, api_key: i16, read_at: Instant) {
     let took = read_at.elapsed();
     context.metrics.answered(api_key, took);
-    if took < SLOW {
+    if took < SLOW_REQUEST_THRESHOLD {
         return;
     }
-    let Some(api) = ApiKey::from_key(api_key).filter(|api| !MEANT_TO_WAIT.contains(api)) else { return };
+    let Some(api) = ApiKey::from_key(api_key).filter(|api| !LONG_POLL_APIS.contains(api)) else { return };
     context.metrics.history().note_slow(SlowRequest {
         time_ms: context.clock.now().0,
         api: api.to_string(),
@@ -162,8 +162,8 @@ fn note_answer(context: &Context, peer: &Peer, api_key: i16, read_at: Instant) {
 }
 
 /// Returns the number of bytes that a ready reply counts toward the queue limit. The result is capped at the limit, or a larger reply would wait forever.
-fn queued_bytes(slot: &Slot) -> u32 {
-    let Slot::Ready(Reply::Frame(slices)) = slot else { return 0 };
+fn queued_bytes(slot: &ReplySlot) -> u32 {
+    let ReplySlot::Ready(Reply::Frame(slices)) = slot else { return 0 };
     match slices.iter().map(Bytes::len).sum::<usize>() {
         ..REPLY_BYTES_COUNTED => 0,
         bytes => u32::try_from(bytes.min(REPLY_BYTES_WAITING_MAX)).expect("at most 1 MiB"),
@@ -172,7 +172,7 @@ fn queued_bytes(slot: &Slot) -> u32 {
 
 /// The progress of reading a frame, used to detect slow senders.
 #[derive(Default)]
-struct Progress {
+struct FrameProgress {
     arrived: AtomicUsize,
     granted: AtomicUsize,
     /// Whether the read is waiting for memory rather than for the peer.
@@ -180,13 +180,13 @@ struct Progress {
 }
 
 /// Splits the byte stream into request frames.
-struct Frames {
+struct FrameReader {
     reader: Reader,
     buffer: BytesMut,
     last_frame_bytes: usize,
 }
 
-impl Frames {
+impl FrameReader {
     fn new(reader: Reader) -> Self {
         Self { reader, buffer: BytesMut::new(), last_frame_bytes: 0 }
     }
@@ -205,13 +205,13 @@ impl Frames {
             context.metrics.received(read);
         }
 
-        session.take_over_debt(context, &self.buffer);
+        session.mute_if_over_quota(context, &self.buffer);
         // Throttle after the first bytes arrive, because a pending fetch may have exhausted a quota in the meantime, and before any memory is reserved.
         while let Some(time) = session.muted_for() {
             tokio::time::sleep(time).await;
         }
 
-        let (limit, began, progress) = (context.limits.frame, Instant::now(), Progress::default());
+        let (limit, began, progress) = (context.limits.frame, Instant::now(), FrameProgress::default());
         let frame = self.frame(context, &progress);
         tokio::pin!(frame);
         let (mut look, mut before) = (began, 0);
@@ -226,7 +226,7 @@ impl Frames {
                 false if look >= began + limit => return Err(ConnectionError::SlowFrame(limit)),
                 false
                     if arrived - before < PACE_BYTES
-                        && granted > FIRST_ROOM_BYTES
+                        && granted > INITIAL_FRAME_BUFFER_BYTES
                         && context.request_memory.is_short() =>
                 {
                     return Err(ConnectionError::SlowWhileShort { arrived });
@@ -240,14 +240,14 @@ impl Frames {
     async fn first_bytes(&mut self, idle: Duration) -> Result<usize, ConnectionError> {
         let began = Instant::now();
         // Size the buffer for the previous frame, so that a similar frame arrives in one read and is never copied.
-        let mut room = (self.last_frame_bytes + FRONT_BYTES).clamp(IDLE_ROOM_BYTES, READ_AHEAD_BYTES_MAX);
+        let mut room = (self.last_frame_bytes + PREFIX_BYTES).clamp(IDLE_BUFFER_BYTES, READ_AHEAD_BYTES_MAX);
         loop {
             self.buffer = BytesMut::with_capacity(room);
-            let until = if room > IDLE_ROOM_BYTES { idle.min(ROOM_KEPT) } else { idle };
+            let until = if room > IDLE_BUFFER_BYTES { idle.min(BUFFER_KEEP_TIME) } else { idle };
             match tokio::time::timeout_at(began + until, self.reader.read_buf(&mut self.buffer)).await {
                 Ok(read) => return Ok(read?),
                 Err(_) if until == idle => return Err(ConnectionError::Idle),
-                Err(_) => room = IDLE_ROOM_BYTES,
+                Err(_) => room = IDLE_BUFFER_BYTES,
             }
         }
     }
@@ -256,14 +256,14 @@ impl Frames {
     async fn frame(
         &mut self,
         context: &Context,
-        progress: &Progress,
+        progress: &FrameProgress,
     ) -> Result<(Bytes, MemoryPermit), ConnectionError> {
-        while self.buffer.len() < FRONT_BYTES {
+        while self.buffer.len() < PREFIX_BYTES {
             // Reject a frame that is too short to hold an API key now, instead of waiting for bytes that will never arrive.
             if let Some(size) = self.buffer.first_chunk() {
-                frame::check_least_size(*size)?;
+                frame::check_min_size(*size)?;
             }
-            self.buffer.reserve(FRONT_BYTES);
+            self.buffer.reserve(PREFIX_BYTES);
             match self.reader.read_buf(&mut self.buffer).await? {
                 0 => return Err(ConnectionError::CutShort),
                 read => context.metrics.received(read),
@@ -273,12 +273,12 @@ impl Frames {
         let front = self.buffer.first_chunk().expect("the loop has read this much");
         let size = frame::request_size(*front, context.limits.request_bytes);
         let whole = SIZE_BYTES
-            + size.map_err(|error| other_protocol(front).map_or_else(|| error.into(), ConnectionError::Foreign))?;
+            + size.map_err(|error| detect_other_protocol(front).map_or_else(|| error.into(), ConnectionError::Foreign))?;
 
         let (mut memory, mut granted) = (MemoryPermit::default(), 0);
         while granted < whole || self.buffer.len() < whole {
             // Reserve at most twice the bytes received so far, so that a frame that is announced but never sent costs little memory.
-            let wanted = whole.min((self.buffer.len() * 2).max(FIRST_ROOM_BYTES));
+            let wanted = whole.min((self.buffer.len() * 2).max(INITIAL_FRAME_BUFFER_BYTES));
             if granted < wanted {
                 progress.is_starved.store(true, Relaxed);
                 context.request_memory.grow(&mut memory, wanted - granted, whole).await?;
@@ -310,7 +310,7 @@ impl Frames {
 }
 
 /// The length of a request's prefix: the frame size and the API key.
-const FRONT_BYTES: usize = SIZE_BYTES + 2;
+const PREFIX_BYTES: usize = SIZE_BYTES + 2;
 /// The number of extra bytes to read past the end of a frame, in case the next frame has already arrived.
 const READ_AHEAD: usize = 512;
 
@@ -318,15 +318,15 @@ async fn write_replies(
     context: &Context,
     peer: &Peer,
     mut writer: Writer,
-    mut queue: mpsc::Receiver<Queued>,
+    mut queue: mpsc::Receiver<QueuedReply>,
 ) -> Result<(), ConnectionError> {
     // Small Produce responses that are ready to send. One fsync often completes several requests, so their responses share one write.
     let mut gathered: Vec<Bytes> = Vec::new();
     while let Some(queued) = queue.recv().await {
         let is_produce = queued.api_key == ApiKey::Produce.key();
         let reply = match queued.slot {
-            Slot::Ready(reply) => reply,
-            Slot::Later(mut future) => {
+            ReplySlot::Ready(reply) => reply,
+            ReplySlot::Later(mut future) => {
                 let ready = if is_produce && !gathered.is_empty() { poll_immediate(&mut future).await } else { None };
                 let reply = match ready {
                     Some(reply) => reply,
@@ -335,7 +335,7 @@ async fn write_replies(
                         future.await
                     }
                 };
-                note_answer(context, peer, queued.api_key, queued.read_at);
+                record_latency(context, peer, queued.api_key, queued.read_at);
                 reply
             }
         };
@@ -402,7 +402,7 @@ mod tests {
 
     #[test]
     fn other_protocols_are_named_and_none_of_them_is_a_frame() {
-        let said = |front: &[u8; FRONT_BYTES]| other_protocol(front).unwrap_or("a frame");
+        let said = |front: &[u8; PREFIX_BYTES]| detect_other_protocol(front).unwrap_or("a frame");
         for (front, what) in [
             (b"GET / ", "received an HTTP request"),
             (b"PRI * ", "received an HTTP request"),

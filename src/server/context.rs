@@ -7,8 +7,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::configs::BrokerConfig;
-use super::formation::Formation;
-use super::handlers::fetch_session::Sessions;
+use super::formation::ClusterFormation;
+use super::handlers::fetch_session::FetchSessionCache;
 use super::listener::OpenListener;
 use super::log_limiter::LogLimiter;
 use super::memory::RequestMemory;
@@ -19,7 +19,7 @@ use crate::controller::handle::ControllerHandle;
 use crate::coordinator::{GroupCoordinators, Transactions};
 use crate::ids::{BrokerId, TopicId};
 use crate::log::disk::Disk;
-use crate::machine::controller::{Controller, Level};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion};
 use crate::machine::topic_config::BrokerValues;
 use crate::metrics::Metrics;
 use crate::net::BoxFuture;
@@ -80,7 +80,7 @@ impl From<&Config> for TransactionRules {
 /// Upgrades the cluster version (the `ottla.version` feature).
 pub trait Upgrade: Send + Sync + 'static {
     /// Upgrades the cluster version to `to`, or only validates the upgrade if `only_ask` is set. The error is a human-readable message.
-    fn upgrade(&self, to: Level, only_ask: bool) -> BoxFuture<'_, Result<(), String>>;
+    fn upgrade(&self, to: ClusterVersion, only_ask: bool) -> BoxFuture<'_, Result<(), String>>;
 }
 
 /// The state shared by all request handlers.
@@ -116,7 +116,7 @@ pub struct Context {
     /// Defaults for new topics.
     pub topics: TopicDefaults,
     /// Tracks whether the seed brokers have joined. Topic creation with the default replication factor waits until they have.
-    pub formation: Arc<Formation>,
+    pub formation: Arc<ClusterFormation>,
     /// The replication throttle for reassignments.
     pub throttle: Throttle,
     /// The static broker configs that DescribeConfigs reports.
@@ -130,7 +130,7 @@ pub struct Context {
     /// The memory budget for in-flight requests.
     pub request_memory: RequestMemory,
     /// The fetch sessions.
-    pub sessions: Sessions,
+    pub sessions: FetchSessionCache,
     /// The disk, for reads that have to wait for the device.
     pub disk: Arc<dyn Disk>,
     /// The wall clock.
@@ -157,7 +157,7 @@ impl Context {
 
     /// Returns this broker's defaults for topic configs.
     #[must_use]
-    pub fn broker_values<'a>(&'a self, controller: &'a Controller) -> BrokerValues<'a> {
+    pub fn broker_values<'a>(&'a self, controller: &'a ClusterMetadata) -> BrokerValues<'a> {
         self.controller.broker_values(controller)
     }
 }

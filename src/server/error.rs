@@ -6,8 +6,8 @@ use std::cmp::Ordering;
 
 use crate::ids::{PartitionId, Term};
 use crate::log::ReadError;
-use crate::machine::controller::Kind;
-use crate::machine::producer_state::Refusal;
+use crate::machine::controller::ErrorKind;
+use crate::machine::producer_state::ProducerError;
 use crate::protocol::batch::BatchError;
 use crate::protocol::error_code::ErrorCode;
 use crate::replica::set::HostedPartition;
@@ -33,15 +33,15 @@ pub fn submit(error: &SubmitError) -> ErrorCode {
     match error {
         SubmitError::NotLeader | SubmitError::Unknown => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         SubmitError::StorageFull(_) => ErrorCode::KAFKA_STORAGE_ERROR,
-        SubmitError::Refused(refusal) => refused(*refusal),
+        SubmitError::Refused(refusal) => producer_state_error(*refusal),
     }
 }
 
-fn refused(refusal: Refusal) -> ErrorCode {
+fn producer_state_error(refusal: ProducerError) -> ErrorCode {
     match refusal {
-        Refusal::OutOfOrder { .. } | Refusal::NewEpochNotAtZero { .. } => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        Refusal::TransactionEnded { .. } | Refusal::InTransaction { .. } => ErrorCode::INVALID_TXN_STATE,
-        Refusal::OldEpoch { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
+        ProducerError::OutOfOrder { .. } | ProducerError::NewEpochNotAtZero { .. } => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        ProducerError::TransactionEnded { .. } | ProducerError::InTransaction { .. } => ErrorCode::INVALID_TXN_STATE,
+        ProducerError::OldEpoch { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
     }
 }
 
@@ -116,20 +116,20 @@ pub fn replica_read(failure: &ReadFailure) -> ErrorCode {
 
 /// Returns the error code for a change that the controller rejected.
 #[must_use]
-pub fn controller(kind: Kind) -> ErrorCode {
+pub fn controller(kind: ErrorKind) -> ErrorCode {
     match kind {
-        Kind::InvalidTopic => ErrorCode::INVALID_TOPIC_EXCEPTION,
-        Kind::TopicExists => ErrorCode::TOPIC_ALREADY_EXISTS,
-        Kind::UnknownTopic => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        Kind::UnknownTopicId => ErrorCode::UNKNOWN_TOPIC_ID,
-        Kind::InvalidPartitions => ErrorCode::INVALID_PARTITIONS,
-        Kind::InvalidReplicationFactor => ErrorCode::INVALID_REPLICATION_FACTOR,
-        Kind::InvalidReplicaAssignment => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
-        Kind::NoReassignment => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
-        Kind::InvalidConfig => ErrorCode::INVALID_CONFIG,
-        Kind::InvalidRequest => ErrorCode::INVALID_REQUEST,
-        Kind::Limit => ErrorCode::POLICY_VIOLATION,
-        Kind::UnknownBroker => ErrorCode::BROKER_ID_NOT_REGISTERED,
-        Kind::Exhausted => ErrorCode::UNKNOWN_SERVER_ERROR,
+        ErrorKind::InvalidTopic => ErrorCode::INVALID_TOPIC_EXCEPTION,
+        ErrorKind::TopicExists => ErrorCode::TOPIC_ALREADY_EXISTS,
+        ErrorKind::UnknownTopic => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        ErrorKind::UnknownTopicId => ErrorCode::UNKNOWN_TOPIC_ID,
+        ErrorKind::InvalidPartitions => ErrorCode::INVALID_PARTITIONS,
+        ErrorKind::InvalidReplicationFactor => ErrorCode::INVALID_REPLICATION_FACTOR,
+        ErrorKind::InvalidReplicaAssignment => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+        ErrorKind::NoReassignment => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+        ErrorKind::InvalidConfig => ErrorCode::INVALID_CONFIG,
+        ErrorKind::InvalidRequest => ErrorCode::INVALID_REQUEST,
+        ErrorKind::Limit => ErrorCode::POLICY_VIOLATION,
+        ErrorKind::UnknownBroker => ErrorCode::BROKER_ID_NOT_REGISTERED,
+        ErrorKind::Exhausted => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }

@@ -9,18 +9,18 @@ use tokio::time::{Instant, sleep};
 
 use crate::config::Config;
 use crate::controller::ControllerHandle;
-use crate::machine::controller::Controller;
+use crate::machine::controller::ClusterMetadata;
 use crate::machine::controller::names::is_internal;
 
 /// How long after starting with an empty data directory the broker treats the cluster as new, even if the cluster already has topics.
-const NEW_FOR: Duration = Duration::from_secs(60);
+const NEW_CLUSTER_PERIOD: Duration = Duration::from_secs(60);
 /// The maximum time that a request waits for the seed brokers. They usually join within a second.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// The polling interval. Requests poll because a watch channel would wake them in random order, which would make the simulation nondeterministic.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Tracks whether enough brokers have joined the cluster for the default replication factor.
-pub struct Formation {
+pub struct ClusterFormation {
     /// The number of seed brokers, capped at three.
     expected: usize,
     new_until: Option<Instant>,
@@ -28,10 +28,10 @@ pub struct Formation {
     is_formed: AtomicBool,
 }
 
-impl Formation {
+impl ClusterFormation {
     pub(crate) fn new(config: &Config, is_new: bool) -> Arc<Self> {
         let seeds: BTreeSet<String> = config.cluster.seeds.iter().map(ToString::to_string).collect();
-        let new_until = is_new.then(|| Instant::now() + NEW_FOR);
+        let new_until = is_new.then(|| Instant::now() + NEW_CLUSTER_PERIOD);
         Arc::new(Self { expected: seeds.len().min(3), new_until, is_formed: AtomicBool::new(false) })
     }
 
@@ -47,7 +47,7 @@ impl Formation {
     }
 
     /// Returns whether more seed brokers are expected to join. An established cluster with user topics may legitimately be smaller than its seed list.
-    fn is_forming(&self, controller: &Controller) -> bool {
+    fn is_forming(&self, controller: &ClusterMetadata) -> bool {
         let is_new = self.new_until.is_some_and(|until| Instant::now() < until);
         controller.brokers().count() < self.expected
             && (is_new || controller.topics().all(|topic| is_internal(&topic.name)))

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 use crate::sync::Mutex;
 
 /// The minimum time between identical warnings about one client.
-const SILENCE: Duration = Duration::from_secs(3600);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 /// The maximum number of tracked warnings. Once this many are logged within an hour, new warnings are suppressed.
-const SAID_MAX: usize = 1000;
+const TRACKED_WARNINGS_MAX: usize = 1000;
 
 /// Tracks when each warning was last logged, keyed by client address and message.
 #[derive(Debug, Default)]
@@ -24,13 +24,13 @@ impl LogLimiter {
     pub fn is_due(&self, client: IpAddr, what: String, now: Instant) -> bool {
         let key = (client, what);
         let mut said = self.said.lock();
-        if said.get(&key).is_some_and(|at| now < *at + SILENCE) {
+        if said.get(&key).is_some_and(|at| now < *at + REPEAT_INTERVAL) {
             return false;
         }
-        if said.len() >= SAID_MAX {
-            said.retain(|_, at| now < *at + SILENCE);
+        if said.len() >= TRACKED_WARNINGS_MAX {
+            said.retain(|_, at| now < *at + REPEAT_INTERVAL);
         }
-        let has_room = said.len() < SAID_MAX;
+        let has_room = said.len() < TRACKED_WARNINGS_MAX;
         if has_room {
             said.insert(key, now);
         }
@@ -46,10 +46,10 @@ mod tests {
     fn the_same_is_said_once_an_hour_and_memory_is_bounded() {
         let (seldom, now) = (LogLimiter::default(), Instant::now());
         let is_due = |client: u32, what: &str, now| seldom.is_due(client.to_be_bytes().into(), what.to_owned(), now);
-        assert!(is_due(0, "a", now) && !is_due(0, "a", now + SILENCE / 2) && is_due(0, "b", now));
-        assert!(is_due(0, "a", now + SILENCE), "the warning is logged again after an hour");
-        let said = (1..5000).filter(|client| is_due(*client, "a", now + SILENCE)).count();
-        assert_eq!(said, SAID_MAX - 1);
-        assert!(is_due(1, "a", now + SILENCE * 2), "expired entries are evicted");
+        assert!(is_due(0, "a", now) && !is_due(0, "a", now + REPEAT_INTERVAL / 2) && is_due(0, "b", now));
+        assert!(is_due(0, "a", now + REPEAT_INTERVAL), "the warning is logged again after an hour");
+        let said = (1..5000).filter(|client| is_due(*client, "a", now + REPEAT_INTERVAL)).count();
+        assert_eq!(said, TRACKED_WARNINGS_MAX - 1);
+        assert!(is_due(1, "a", now + REPEAT_INTERVAL * 2), "expired entries are evicted");
     }
 }

@@ -14,11 +14,11 @@ const UNIT_BYTES: usize = 1 << 10;
 /// The largest frame that counts as small.
 const SMALL_FRAME_BYTES: usize = 64 << 10;
 /// The approximate memory needed for one partition's response until the response is encoded.
-const ANSWER_BYTES: usize = 512;
+const PARTITION_RESPONSE_BYTES: usize = 512;
 /// Responses for up to this many partitions do not count against the budget.
 const FEW_PARTITIONS: usize = 64;
 /// The approximate ratio of a request's memory use to its encoded size. A list element of tens of bytes expands to hundreds of bytes of names, decisions and results.
-const UNFOLDED_PER_BYTE: usize = 32;
+const EXPANSION_FACTOR: usize = 32;
 
 /// The memory budget for in-flight requests.
 #[derive(Debug)]
@@ -43,9 +43,9 @@ pub struct MemoryPermit {
 pub struct Stopping;
 
 /// Counts a frame as waiting for memory until the guard is dropped.
-struct Waiting<'a>(&'a AtomicUsize);
+struct WaiterGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -55,7 +55,7 @@ fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
-fn keep(held: &mut Option<OwnedSemaphorePermit>, more: OwnedSemaphorePermit) {
+fn merge_permit(held: &mut Option<OwnedSemaphorePermit>, more: OwnedSemaphorePermit) {
     match held {
         Some(held) => held.merge(more),
         None => *held = Some(more),
@@ -84,7 +84,7 @@ impl RequestMemory {
         let more = units(bytes);
         match Arc::clone(&self.shared).try_acquire_many_owned(more) {
             Ok(permit) => {
-                keep(&mut held.shared, permit);
+                merge_permit(&mut held.shared, permit);
                 return Ok(());
             }
             Err(TryAcquireError::Closed) => return Err(Stopping),
@@ -92,15 +92,15 @@ impl RequestMemory {
         }
 
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waiting = Waiting(&self.waiting);
+        let _waiting = WaiterGuard(&self.waiting);
         let is_small = whole <= SMALL_FRAME_BYTES;
         let (other, others) = if is_small { (&self.small, more) } else { (&self.overdraft, 1) };
         tokio::select! {
             biased;
-            permit = Arc::clone(&self.shared).acquire_many_owned(more) => keep(&mut held.shared, permit.map_err(|_| Stopping)?),
+            permit = Arc::clone(&self.shared).acquire_many_owned(more) => merge_permit(&mut held.shared, permit.map_err(|_| Stopping)?),
             permit = Arc::clone(other).acquire_many_owned(others) => {
                 let permit = permit.map_err(|_| Stopping)?;
-                keep(if is_small { &mut held.small } else { &mut held.beyond }, permit);
+                merge_permit(if is_small { &mut held.small } else { &mut held.beyond }, permit);
             }
         }
         Ok(())
@@ -110,10 +110,10 @@ impl RequestMemory {
     ///
     /// # Errors
     /// Fails if the broker is shutting down.
-    pub async fn grow_for_answers(&self, held: &mut MemoryPermit, partitions: usize) -> Result<(), Stopping> {
+    pub async fn grow_for_responses(&self, held: &mut MemoryPermit, partitions: usize) -> Result<(), Stopping> {
         match partitions {
             ..=FEW_PARTITIONS => Ok(()),
-            _ => self.grow(held, partitions.saturating_mul(ANSWER_BYTES), usize::MAX).await,
+            _ => self.grow(held, partitions.saturating_mul(PARTITION_RESPONSE_BYTES), usize::MAX).await,
         }
     }
 
@@ -124,7 +124,7 @@ impl RequestMemory {
     pub async fn grow_for_lists(&self, held: &mut MemoryPermit, bytes: usize) -> Result<(), Stopping> {
         match bytes {
             ..=SMALL_FRAME_BYTES => Ok(()),
-            _ => self.grow(held, bytes.saturating_mul(UNFOLDED_PER_BYTE), usize::MAX).await,
+            _ => self.grow(held, bytes.saturating_mul(EXPANSION_FACTOR), usize::MAX).await,
         }
     }
 
@@ -169,11 +169,11 @@ mod tests {
         assert!(grow(&memory, &mut large, 300 * KIB, 1000 * KIB));
         assert!(grow(&memory, &mut small, 60 * KIB, 60 * KIB), "small frames use their own reserve");
         assert!(!grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB), "the reserve is limited");
-        let answers = memory.grow_for_answers(&mut small, 2000).now_or_never();
+        let answers = memory.grow_for_responses(&mut small, 2000).now_or_never();
         assert_eq!(answers, None, "a request waits for the memory that its response needs");
         drop((large, small));
         assert!(grow(&memory, &mut MemoryPermit::default(), 60 * KIB, 60 * KIB));
-        assert_eq!(memory.grow_for_answers(&mut MemoryPermit::default(), 2000).now_or_never(), Some(Ok(())));
+        assert_eq!(memory.grow_for_responses(&mut MemoryPermit::default(), 2000).now_or_never(), Some(Ok(())));
     }
 
     #[test]

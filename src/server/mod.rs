@@ -38,12 +38,12 @@ use crate::net::{Connection, Listener};
 use crate::protocol::batch::BATCH_BYTES_MAX;
 use listener::OpenListener;
 use reply::ConnectionError;
-use stop::Stop;
+use stop::ShutdownSignal;
 
 pub use context::{Context, Limits, TopicDefaults, TransactionRules, Upgrade};
 
 /// How long the listener backs off after a failed accept, for example when the process is out of file descriptors.
-pub const ACCEPT_REST: Duration = Duration::from_millis(100);
+pub const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// How long clients have to read their last replies during broker shutdown.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
@@ -57,7 +57,7 @@ pub async fn serve(context: Arc<Context>, listener: Box<dyn Listener>, stop: wat
 /// Accepts connections until `stop` becomes true, then lets each connection finish the requests that it has already read. `sockets` must be in the same order as the context's listeners.
 pub async fn serve_all(context: Arc<Context>, sockets: Vec<Box<dyn Listener>>, mut stop: watch::Receiver<bool>) {
     let mut last = 0;
-    let stopping = Arc::new(Stop::default());
+    let stopping = Arc::new(ShutdownSignal::default());
     let mut connections = JoinSet::new();
     loop {
         let accepted;
@@ -77,12 +77,12 @@ pub async fn serve_all(context: Arc<Context>, sockets: Vec<Box<dyn Listener>>, m
             }
             Ok(connection) => {
                 let listener = Arc::clone(&context.listeners[last]);
-                connections.spawn(run(Arc::clone(&context), listener, connection, Arc::clone(&stopping)));
+                connections.spawn(run_connection(Arc::clone(&context), listener, connection, Arc::clone(&stopping)));
             }
             Err(error) => {
                 context.metrics.connections_refused.inc();
                 tracing::warn!(%error, "could not accept a connection");
-                tokio::time::sleep(ACCEPT_REST).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -115,7 +115,7 @@ async fn admit_and_serve(
     context: &Arc<Context>,
     listener: Arc<OpenListener>,
     connection: Connection,
-    stop: &Stop,
+    stop: &ShutdownSignal,
 ) -> Result<(), ConnectionError> {
     let admitted = tokio::select! {
         biased;
@@ -126,11 +126,11 @@ async fn admit_and_serve(
     let session = Arc::clone(&admitted.session);
     let mut serving = pin!(connection::serve(Arc::clone(context), admitted, stop));
     let outcome = poll_fn(|task| session.timed(|| serving.as_mut().poll(task))).await;
-    session.settle(context);
+    session.charge_remaining_time(context);
     outcome
 }
 
-async fn run(context: Arc<Context>, listener: Arc<OpenListener>, connection: Connection, stop: Arc<Stop>) {
+async fn run_connection(context: Arc<Context>, listener: Arc<OpenListener>, connection: Connection, stop: Arc<ShutdownSignal>) {
     let peer = connection.peer;
     context.metrics.connections_open.inc();
     let outcome = admit_and_serve(&context, listener, connection, &stop).await;

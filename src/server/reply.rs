@@ -36,14 +36,14 @@ impl Reply {
 }
 
 /// A reply that is ready now or later.
-pub enum Slot {
+pub enum ReplySlot {
     /// The reply is ready now.
     Ready(Reply),
     /// The reply is produced by a future, which is polled once all earlier replies are ready.
     Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
 }
 
-impl Slot {
+impl ReplySlot {
     /// Creates a slot for a reply that the given future produces.
     pub fn later(reply: impl Future<Output = Reply> + Send + 'static) -> Self {
         Self::Later(Box::pin(reply))
@@ -109,7 +109,7 @@ impl ConnectionError {
 }
 
 /// Detects a TLS handshake or an HTTP request that was sent to this port by mistake, and returns the message to log. These prefixes are never a valid frame size.
-pub(super) fn other_protocol(front: &[u8]) -> Option<&'static str> {
+pub(super) fn detect_other_protocol(front: &[u8]) -> Option<&'static str> {
     const METHODS: [&[u8]; 9] = [b"GET ", b"HEAD", b"POST", b"PUT ", b"PATC", b"DELE", b"OPTI", b"CONN", b"PRI "];
     match front {
         // A handshake record of TLS 1.0 or later.

@@ -96,7 +96,7 @@ impl Session {
     /// Mutes a new connection if the client is already over its quota. Otherwise a client could evade the quota by opening a new connection for each request.
     ///
     /// This applies to the first Produce request and to the first other request. `front` is the part of the request received so far; the request must not hold any of the memory budget while it waits. If `front` is too short to decode, the request is treated as a Produce without a client id.
-    pub(super) fn take_over_debt(&self, context: &Context, front: &[u8]) {
+    pub(super) fn mute_if_over_quota(&self, context: &Context, front: &[u8]) {
         let front = front.get(SIZE_BYTES..).unwrap_or_default();
         let is_produce = front.first_chunk().is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce.key());
         if self.has_asked[usize::from(is_produce)].swap(true, Relaxed) {
@@ -120,7 +120,7 @@ impl Session {
     }
 
     /// Charges the last request's processing time to the client's quota. Called when the connection closes.
-    pub(super) fn settle(&self, context: &Context) {
+    pub(super) fn charge_remaining_time(&self, context: &Context) {
         let quotas = self.known.lock().take().map(|(_, _, quotas)| quotas).unwrap_or_default();
         if let Some((_, bucket)) = quotas.iter().find(|(quota, _)| *quota == Quota::RequestTime) {
             context.security.quotas.take(*bucket, 100.0 * self.take_busy().as_secs_f64(), Instant::now());

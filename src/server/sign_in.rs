@@ -17,16 +17,16 @@ use crate::protocol::messages::{
 use crate::protocol::value::Text;
 use crate::security::Principal;
 use crate::security::audit::Event;
-use crate::security::sasl::{Exchange, Failure, Login, Setting, Step};
+use crate::security::sasl::{Exchange, AuthenticationFailure, Login, ExchangeContext, ExchangeStep};
 
 /// The maximum time that a connection may stay unauthenticated.
-pub(super) const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time from a client's message to the authentication failure response. It is the same for every cause of failure.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
 /// The SASL authentication state of a connection.
 #[derive(Default)]
-pub(super) struct SignIn {
+pub(super) struct SaslState {
     /// The authenticated principal, or `None` before the first successful authentication.
     pub(super) principal: Option<Principal>,
     exchange: Option<Exchange>,
@@ -34,21 +34,21 @@ pub(super) struct SignIn {
     ends: Option<Instant>,
 }
 
-impl SignIn {
+impl SaslState {
     /// Returns whether a SASL exchange is in progress.
-    pub(super) const fn is_under_way(&self) -> bool {
+    pub(super) const fn is_in_progress(&self) -> bool {
         self.exchange.is_some()
     }
 
     /// Returns whether an authenticated client's request must go to [`SignIn::handle`], because the client is re-authenticating or its session has expired.
-    pub(super) fn takes(&self, api: ApiKey) -> bool {
-        self.is_under_way() || self.ends.is_some_and(|ends| api == ApiKey::SaslHandshake || ends <= Instant::now())
+    pub(super) fn intercepts(&self, api: ApiKey) -> bool {
+        self.is_in_progress() || self.ends.is_some_and(|ends| api == ApiKey::SaslHandshake || ends <= Instant::now())
     }
 
     /// Handles a request from a client that must authenticate before it can use other APIs.
     pub(super) async fn handle(&mut self, call: &Call, body: Bytes) -> Result<Reply, ConnectionError> {
         let (api, error_code) = (call.header.api, ErrorCode::ILLEGAL_SASL_STATE);
-        Ok(match (api, self.is_under_way()) {
+        Ok(match (api, self.is_in_progress()) {
             (ApiKey::SaslHandshake, false) => self.handshake(call, &decode_request(body, call.version())?),
             (ApiKey::SaslAuthenticate, true) => {
                 let request: SaslAuthenticateRequest = decode_request(body, call.version())?;
@@ -74,7 +74,7 @@ impl SignIn {
         let offered = &call.context.security.mechanisms;
         let mechanisms = offered.iter().map(|mechanism| Text::from_static(mechanism.name())).collect();
         let Some(chosen) = offered.iter().find(|mechanism| request.mechanism == mechanism.name()) else {
-            note_failure(call, &Failure::new("the mechanism is not offered (security.mechanisms)"), "SASL");
+            record_failure(call, &AuthenticationFailure::new("the mechanism is not offered (security.mechanisms)"), "SASL");
             let error_code = ErrorCode::UNSUPPORTED_SASL_MECHANISM;
             return call.reply(&SaslHandshakeResponse { error_code, mechanisms }).last();
         };
@@ -90,25 +90,25 @@ impl SignIn {
             context.controller.read(|controller| controller.access().users.get(user)?.get(&hash).cloned())
         };
         let setting =
-            Setting { security: &context.security, stored: &stored, address: call.peer.ip(), now: context.clock.now() };
+            ExchangeContext { security: &context.security, stored: &stored, address: call.peer.ip(), now: context.clock.now() };
         let is_noted = exchange.refusal().is_some();
-        let step = timeout(SIGN_IN_TIME_MAX / 2, exchange.step(setting, message)).await;
+        let step = timeout(AUTHENTICATION_TIMEOUT / 2, exchange.step(setting, message)).await;
 
         let said = |text: String| SaslAuthenticateResponse {
             auth_bytes: text.into(),
             error_message: Some("".into()),
             ..Default::default()
         };
-        let failure = match step.unwrap_or_else(|_| Err(Failure::new("too many wrong passwords came from its address")))
+        let failure = match step.unwrap_or_else(|_| Err(AuthenticationFailure::new("too many wrong passwords came from its address")))
         {
-            Ok(Step::Challenge(challenge, exchange)) => {
+            Ok(ExchangeStep::Challenge(challenge, exchange)) => {
                 if let Some(failure) = exchange.refusal() {
-                    note_failure(call, failure, mechanism);
+                    record_failure(call, failure, mechanism);
                 }
                 self.exchange = Some(exchange);
                 return said(challenge);
             }
-            Ok(Step::Done(proof, login)) => match self.begin_session(call, login, mechanism) {
+            Ok(ExchangeStep::Done(proof, login)) => match self.begin_session(call, login, mechanism) {
                 Ok(session_lifetime_ms) => return SaslAuthenticateResponse { session_lifetime_ms, ..said(proof) },
                 Err(failure) => failure,
             },
@@ -116,7 +116,7 @@ impl SignIn {
         };
 
         if !is_noted {
-            note_failure(call, &failure, mechanism);
+            record_failure(call, &failure, mechanism);
         }
         // Expire the previous session now, so that pipelined requests are not served under it.
         self.ends = Some(began);
@@ -135,14 +135,14 @@ impl SignIn {
     }
 
     /// Starts the authenticated session. Returns its lifetime in milliseconds, or 0 if it lasts as long as the connection.
-    fn begin_session(&mut self, call: &Call, login: Login, mechanism: &str) -> Result<i64, Failure> {
+    fn begin_session(&mut self, call: &Call, login: Login, mechanism: &str) -> Result<i64, AuthenticationFailure> {
         let (security, principal) = (&call.context.security, login.principal);
         if let Some(before) = self.principal.as_ref().filter(|before| **before != principal) {
             let (old, new) = (before.user(), principal.user());
             let told = format!("Cannot change principals during re-authentication from User.{old}: User.{new}");
-            return Err(Failure {
+            return Err(AuthenticationFailure {
                 user: Some(new.to_owned()),
-                ..Failure::new("it has signed in again as another user").telling(&told)
+                ..AuthenticationFailure::new("it has signed in again as another user").with_client_message(&told)
             });
         }
 
@@ -161,7 +161,7 @@ impl SignIn {
     }
 }
 
-fn note_failure(call: &Call, failure: &Failure, mechanism: &str) {
+fn record_failure(call: &Call, failure: &AuthenticationFailure, mechanism: &str) {
     let (context, detail) = (&call.context, format!("{mechanism}: {}", failure.why));
     context.security.metrics.logins_failed.inc();
     if let Some(audit) = &context.security.audit {

@@ -7,12 +7,12 @@ use tokio::sync::Notify;
 
 /// A shutdown signal. Unlike a watch channel, it wakes tasks in FIFO order, which keeps the simulation deterministic.
 #[derive(Debug, Default)]
-pub struct Stop {
+pub struct ShutdownSignal {
     begun: AtomicBool,
     told: Notify,
 }
 
-impl Stop {
+impl ShutdownSignal {
     /// Sets the flag and wakes all waiting tasks.
     pub fn begin(&self) {
         self.begun.store(true, Ordering::SeqCst);

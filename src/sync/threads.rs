@@ -15,19 +15,19 @@ type CallSite = AtomicCell<Option<&'static Location<'static>>>;
 const HELD_MAX: usize = 8;
 
 #[derive(Default)]
-struct Notes {
+struct ThreadLocks {
     name: String,
     held: [CallSite; HELD_MAX],
     waits: CallSite,
 }
 
 /// The lock records of all running threads that have acquired a lock.
-static THREADS: Mutex<Vec<Weak<Notes>>> = Mutex::new(Vec::new());
+static THREADS: Mutex<Vec<Weak<ThreadLocks>>> = Mutex::new(Vec::new());
 
 thread_local! {
-    static NOTES: Arc<Notes> = {
+    static NOTES: Arc<ThreadLocks> = {
         let name = std::thread::current().name().unwrap_or("unnamed").to_owned();
-        let notes = Arc::new(Notes { name, ..Notes::default() });
+        let notes = Arc::new(ThreadLocks { name, ..ThreadLocks::default() });
         let mut threads = THREADS.lock().unwrap_or_else(PoisonError::into_inner);
         threads.retain(|thread| thread.strong_count() > 0);
         threads.push(Arc::downgrade(&notes));
@@ -36,11 +36,11 @@ thread_local! {
 }
 
 /// A guard that removes a held lock from the thread's record when dropped.
-pub(super) struct Noted(Option<usize>);
+pub(super) struct HeldLockGuard(Option<usize>);
 
 /// Records that this thread holds, or is about to acquire, a lock at the caller's location.
 #[track_caller]
-pub(super) fn holds() -> Noted {
+pub(super) fn holds() -> HeldLockGuard {
     let here = Location::caller();
     // Use `try_with`, because destructors may take locks after thread-local storage is destroyed.
     let at = NOTES.try_with(|notes| {
@@ -48,10 +48,10 @@ pub(super) fn holds() -> Noted {
         notes.held[free].store(Some(here));
         Some(free)
     });
-    Noted(at.ok().flatten())
+    HeldLockGuard(at.ok().flatten())
 }
 
-impl Drop for Noted {
+impl Drop for HeldLockGuard {
     fn drop(&mut self) {
         if let Some(at) = self.0 {
             let _ = NOTES.try_with(|notes| notes.held[at].store(None));
@@ -60,23 +60,23 @@ impl Drop for Noted {
 }
 
 /// Marks its thread as waiting for a lock until it is dropped.
-pub(super) struct Waits;
+pub(super) struct WaitGuard;
 
 /// Records that this thread is waiting for a lock at the caller's location.
 #[track_caller]
-pub(super) fn waits() -> Waits {
+pub(super) fn waits() -> WaitGuard {
     let here = Location::caller();
     let _ = NOTES.try_with(|notes| notes.waits.store(Some(here)));
-    Waits
+    WaitGuard
 }
 
-impl Drop for Waits {
+impl Drop for WaitGuard {
     fn drop(&mut self) {
         let _ = NOTES.try_with(|notes| notes.waits.store(None));
     }
 }
 
-impl Notes {
+impl ThreadLocks {
     /// Returns the source locations at which the thread acquired the locks that it holds.
     fn held(&self) -> Vec<&'static Location<'static>> {
         let waits = self.waits.load();
@@ -84,14 +84,14 @@ impl Notes {
     }
 }
 
-fn all() -> Vec<Arc<Notes>> {
+fn all() -> Vec<Arc<ThreadLocks>> {
     THREADS.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
 }
 
 /// Returns the names of the threads that hold a lock.
 #[must_use]
 pub fn holders() -> Vec<String> {
-    let holds = |notes: &Arc<Notes>| !notes.held().is_empty();
+    let holds = |notes: &Arc<ThreadLocks>| !notes.held().is_empty();
     all().iter().filter(|notes| holds(notes)).map(|notes| notes.name.clone()).collect()
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla::config::Config;
-use ottla::coordinator::Tamper;
+use ottla::coordinator::CoordinatorFaultHook;
 use ottla::ids::TopicId;
 use ottla::log::disk::mem_disk::MemDisk;
 use ottla::machine::groups::record::Record;
 use ottla::machine::groups::shard::GroupShard;
-use ottla::machine::groups::{Answer, Effects, Ticket};
+use ottla::machine::groups::{GroupResponse, Effects, Ticket};
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use ottla::protocol::messages::delete_topics::DeleteTopicState;
@@ -262,7 +262,7 @@ fn received(server: &Server) -> u64 {
 }
 
 /// Starts a broker with `tamper` between its coordinators and what they commit.
-fn start_tampered(tamper: Arc<dyn Tamper<GroupShard>>) -> Server {
+fn start_tampered(tamper: Arc<dyn CoordinatorFaultHook<GroupShard>>) -> Server {
     let adjust = |config: &mut Config| config.topics.retention_ms = None;
     Server::builder().disk(&MemDisk::inline()).tamper(tamper).config(adjust).start()
 }
@@ -271,8 +271,8 @@ fn start_tampered(tamper: Arc<dyn Tamper<GroupShard>>) -> Server {
 #[derive(Default)]
 struct Bug(AtomicBool);
 
-impl Tamper<GroupShard> for Bug {
-    fn decided(&self, _out: &mut Effects) -> Vec<(Ticket, Answer)> {
+impl CoordinatorFaultHook<GroupShard> for Bug {
+    fn decided(&self, _out: &mut Effects) -> Vec<(Ticket, GroupResponse)> {
         assert!(self.0.swap(true, Ordering::Relaxed), "a planted bug");
         Vec::new()
     }
@@ -364,8 +364,8 @@ fn offsets_go_by_the_ids_of_topics() {
 #[derive(Default)]
 struct CannotCommit(AtomicBool);
 
-impl Tamper<GroupShard> for CannotCommit {
-    fn decided(&self, out: &mut Effects) -> Vec<(Ticket, Answer)> {
+impl CoordinatorFaultHook<GroupShard> for CannotCommit {
+    fn decided(&self, out: &mut Effects) -> Vec<(Ticket, GroupResponse)> {
         if self.refuses() {
             out.records.push(Record { key: "k".into(), value: None });
         }

@@ -1,6 +1,6 @@
 //! The cluster's level: shown as a feature, raised by UpdateFeatures, and never lowered.
 
-use ottla::machine::controller::Level;
+use ottla::machine::controller::ClusterVersion;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::UpdateFeaturesRequest;
 use ottla::protocol::messages::update_features::FeatureUpdateKey;
@@ -27,7 +27,7 @@ pub fn update(client: &mut Client, feature: &str, to: i16, validate_only: bool) 
 fn the_level_goes_up_when_it_is_asked_for_and_never_down() {
     let server = first_release();
     let mut client = server.connect();
-    let newest = i16::try_from(Level::NEWEST.0).unwrap();
+    let newest = i16::try_from(ClusterVersion::NEWEST.0).unwrap();
     assert_eq!(level(&mut client), 1);
     assert_eq!(update(&mut client, LEVEL, newest, true), ErrorCode::NONE);
     assert_eq!(level(&mut client), 1, "it was only asked for");

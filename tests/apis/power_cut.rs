@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla::broker::repair::{Wanted, repair};
+use ottla::broker::repair::{RepairOptions, repair};
 use ottla::config::Durability;
 use ottla::ids::{PartitionId, PartitionIndex, TopicId};
 use ottla::log::directory;
@@ -153,7 +153,7 @@ fn what_a_replica_had_unsynced_when_it_was_opened_anew_is_synced_by_a_clean_stop
     drop(client);
     drop(server);
 
-    disk.set_merciless(true);
+    disk.set_lose_all_unsynced(true);
     let server = Server::start_page_cache(&disk.after_power_cut(), "second").unwrap();
     assert_eq!(read_all(&mut server.connect(), id), RECORDS + 1);
 }
@@ -198,7 +198,7 @@ fn a_power_cut_is_noticed_although_the_record_of_the_last_life_had_to_be_repaire
     let disk = disk.after_power_cut();
     disk.flip_bit("life.toml", 0, 7).unwrap();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let report = repair(&shared, &Wanted { apply: true, ..Wanted::default() }).unwrap();
+    let report = repair(&shared, &RepairOptions { apply: true, ..RepairOptions::default() }).unwrap();
     assert_eq!(report.done.len(), 1, "{report:?}");
     let server = Server::start_page_cache(&disk, "first").unwrap();
     let after = [cached, durable].map(|id| server.incarnation(id));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla::broker::repair::{RepairError, Report, Wanted, repair};
+use ottla::broker::repair::{RepairError, RepairReport, RepairOptions, repair};
 use ottla::ids::TopicId;
 use ottla::log::disk::mem_disk::MemDisk;
 use ottla::log::disk::{Disk, Open};
@@ -28,13 +28,13 @@ fn stored() -> (MemDisk, TopicId) {
     (disk.crash_process(), id)
 }
 
-fn run(disk: &MemDisk, wanted: &Wanted) -> Result<Report, RepairError> {
+fn run(disk: &MemDisk, wanted: &RepairOptions) -> Result<RepairReport, RepairError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     repair(&disk, wanted)
 }
 
-fn apply() -> Wanted {
-    Wanted { apply: true, ..Wanted::default() }
+fn apply() -> RepairOptions {
+    RepairOptions { apply: true, ..RepairOptions::default() }
 }
 
 fn log_of(disk: &MemDisk, topic: TopicId) -> String {
@@ -70,21 +70,21 @@ fn damage_is_found_and_taken_out_and_consumers_pass_over_it() {
     drop(server);
 
     let disk = disk.crash_process();
-    let looked = run(&disk, &Wanted::default()).unwrap();
+    let looked = run(&disk, &RepairOptions::default()).unwrap();
     assert!(looked.untouched && !looked.damaged[0].repaired);
     let (hole, kept) = &looked.damaged[0].holes[0];
     let offset = i64::try_from(lost).unwrap();
     assert_eq!((hole.damage.offsets.start.0, hole.damage.offsets.end.0), (offset, offset + 1));
     assert_eq!((looked.damaged[0].topic.as_deref(), &hole.damage.path, kept), (Some("t"), &path, &None));
-    let elsewhere = Wanted { topic: Some("u".into()), ..apply() };
+    let elsewhere = RepairOptions { topic: Some("u".into()), ..apply() };
     assert!(matches!(run(&disk, &elsewhere), Err(RepairError::NotFound(_))));
-    let only_this = Wanted { topic: Some("t".into()), partition: Some(0), apply: true };
+    let only_this = RepairOptions { topic: Some("t".into()), partition: Some(0), apply: true };
     let repaired = run(&disk, &only_this).unwrap();
     assert!(repaired.damaged[0].repaired && !repaired.untouched && repaired.problems.is_empty());
     let kept = repaired.damaged[0].holes[0].1.clone().unwrap();
     let kept = disk.open(&kept, Open::ReadOnly).unwrap().len().unwrap();
     assert_eq!(kept, hole.damage.position.end - hole.damage.position.start);
-    assert!(run(&disk, &Wanted::default()).unwrap().damaged.is_empty());
+    assert!(run(&disk, &RepairOptions::default()).unwrap().damaged.is_empty());
 
     let server = Server::start_in_memory(&disk);
     let mut client = server.connect();
@@ -163,7 +163,7 @@ fn the_controllers_log_is_not_cut_open_behind_its_checkpoint() {
     // The broker is killed: only its log tells of the topic's creation.
     let disk = disk.crash_process();
     std::mem::forget(server);
-    assert!(run(&disk, &Wanted::default()).unwrap().damaged.is_empty(), "this replays the write-ahead log");
+    assert!(run(&disk, &RepairOptions::default()).unwrap().damaged.is_empty(), "this replays the write-ahead log");
     let path = log_of(&disk, TopicId::CONTROLLER);
     disk.flip_bit(&path, 40, 1).unwrap();
     let before = disk.ops();
@@ -178,7 +178,7 @@ fn the_controllers_log_is_not_cut_open_behind_its_checkpoint() {
 fn a_damaged_record_of_the_last_life_is_put_aside() {
     let (disk, id) = stored();
     disk.flip_bit("life.toml", 0, 7).unwrap();
-    assert_eq!(run(&disk, &Wanted::default()).unwrap().problems.len(), 1);
+    assert_eq!(run(&disk, &RepairOptions::default()).unwrap().problems.len(), 1);
     let report = run(&disk, &apply()).unwrap();
     assert_eq!((report.problems.len(), report.done.len()), (0, 1));
     let server = Server::start_in_memory(&disk);

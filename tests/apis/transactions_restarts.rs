@@ -35,7 +35,7 @@ impl Host {
     }
 
     fn start(disk: MemDisk, boots: u32) -> Self {
-        disk.set_merciless(true);
+        disk.set_lose_all_unsynced(true);
         Self { server: Server::start_page_cache(&disk, &format!("boot-{boots}")).unwrap(), disk, boots }
     }
 

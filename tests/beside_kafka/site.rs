@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ottla::config::{ClientCertificates, HostPort, Listener, Protocol, Secret};
 use ottla::security::ADMIN;
-use ottla::security::authority::Authority;
+use ottla::security::authority::CertificateAuthority;
 use ottla::security::tls::client_config;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair as _};
@@ -137,8 +137,8 @@ fn script(command: &str, port: u16) -> Command {
 fn files() -> (TempDir, EcdsaKeyPair) {
     let files = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(files.path().join(name), text).unwrap();
-    let (root, other) = (Authority::create(VALID).unwrap(), Authority::create(VALID).unwrap());
-    let (authority, other) = (Authority::open(&root.key).unwrap(), Authority::open(&other.key).unwrap());
+    let (root, other) = (CertificateAuthority::create(VALID).unwrap(), CertificateAuthority::create(VALID).unwrap());
+    let (authority, other) = (CertificateAuthority::open(&root.key).unwrap(), CertificateAuthority::open(&other.key).unwrap());
     let broker = authority.broker("broker", &["127.0.0.1".to_owned()], VALID).unwrap();
     write("keystore.pem", &format!("{}{}", broker.key, broker.cert));
     let (certified, foreign) = (authority.client(CERTIFIED, VALID).unwrap(), other.client(FOREIGN, VALID).unwrap());

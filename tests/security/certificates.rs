@@ -7,7 +7,7 @@ use ottla::config::{BROKER_NAME, Config};
 use ottla::net::{Network, TokioNetwork};
 use ottla::protocol::compression::Compression;
 use ottla::protocol::record::{BatchBuilder, NewRecord};
-use ottla::security::authority::Issued;
+use ottla::security::authority::IssuedCertificate;
 use ottla::security::{ADMIN, Security};
 use rand::{RngCore as _, SeedableRng as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,11 +20,11 @@ use crate::support::client::{Client, produce};
 const ROOT_IS_SUPER: (&str, &str) = ("SECURITY_SUPER_USERS", "User:CN=root");
 const REQUIRED: (&str, &str) = ("KAFKA_CLIENT_CERTIFICATES", "required");
 
-fn self_signed(name: &str) -> Issued {
+fn self_signed(name: &str) -> IssuedCertificate {
     let mut params = rcgen::CertificateParams::new([HOST.to_owned(), BROKER_NAME.to_owned()]).unwrap();
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
     let key = rcgen::KeyPair::generate().unwrap();
-    Issued { cert: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
+    IssuedCertificate { cert: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
 }
 
 #[test]
@@ -109,10 +109,10 @@ fn a_broker_does_not_start_with_files_that_the_others_would_refuse_and_no_error_
         (site.broker_certificate(days(-2..-1)), "expired"),
         (self_signed("broker"), "UnknownIssuer"),
         (site.client_certificate("ann"), "other brokers would refuse"),
-        (Issued { key: self_signed("other").key, ..good.clone() }, "tls.key is no usable key"),
-        (Issued { cert: good.cert[..200].to_owned(), ..good.clone() }, "tls.crt is broken, or cut short"),
-        (Issued { cert: good.key.clone(), key: good.cert.clone() }, "tls.crt has no certificate"),
-        (Issued { key: good.key[..120].to_owned(), ..good.clone() }, "tls.key has no private key"),
+        (IssuedCertificate { key: self_signed("other").key, ..good.clone() }, "tls.key is no usable key"),
+        (IssuedCertificate { cert: good.cert[..200].to_owned(), ..good.clone() }, "tls.crt is broken, or cut short"),
+        (IssuedCertificate { cert: good.key.clone(), key: good.cert.clone() }, "tls.crt has no certificate"),
+        (IssuedCertificate { key: good.key[..120].to_owned(), ..good.clone() }, "tls.key has no private key"),
     ] {
         site.install(&files);
         let why = among_others(&site).err().unwrap();

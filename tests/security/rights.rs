@@ -7,8 +7,8 @@ use ottla::ids::TopicId;
 use ottla::machine::access::Operation::{Alter, AlterConfigs, Read, Write};
 use ottla::machine::access::ResourceType::{Cluster, Group, Topic};
 use ottla::machine::access::{CLUSTER_NAME, Pattern, Permission, Quota, ScramHash};
-use ottla::machine::controller::Level;
-use ottla::machine::controller::configs::{DRAIN, GIVEN_UP};
+use ottla::machine::controller::ClusterVersion;
+use ottla::machine::controller::configs::{DRAIN, DECLARE_LOST};
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::create_acls::AclCreation;
 use ottla::protocol::messages::delete_acls::DeleteAclsFilter;
@@ -196,7 +196,7 @@ fn the_right_to_change_configs_neither_drains_a_broker_nor_gives_it_up() {
     allow(&mut admin, "ann", AlterConfigs, Cluster, CLUSTER_NAME);
     let mut ann = user(broker.address(), "ann");
     assert_eq!(set_broker_config(&mut ann, "", "log.retention.ms", "86400000"), OK);
-    for config in [DRAIN, GIVEN_UP] {
+    for config in [DRAIN, DECLARE_LOST] {
         assert_eq!(set_broker_config(&mut ann, "1", config, "true"), ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
 }
@@ -224,7 +224,7 @@ fn a_cluster_of_the_first_release_has_no_users_before_its_upgrade_and_stays_open
     ];
     assert_eq!(refusals, [ErrorCode::UNSUPPORTED_VERSION; 4]);
 
-    let level = Level::SECURITY.0.try_into().unwrap();
+    let level = ClusterVersion::SECURITY.0.try_into().unwrap();
     let feature_updates =
         vec![FeatureUpdateKey { feature: LEVEL_FEATURE.into(), max_version_level: level, ..Default::default() }];
     assert_eq!(admin.ask(&UpdateFeaturesRequest { feature_updates, ..Default::default() }).error_code, OK);

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ottla::clock::{Clock, SystemClock};
 use ottla::config::{Config, Sources};
-use ottla::security::authority::{Authority, Issued};
+use ottla::security::authority::{CertificateAuthority, IssuedCertificate};
 use ottla::security::tls::client_config;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use rustls::ClientConfig;
@@ -31,13 +31,13 @@ pub const NO_ADMIN: (&str, &str) = ("SECURITY_ADMIN_PASSWORD", "");
 
 pub struct Site {
     directory: TempDir,
-    pub authority: Authority,
+    pub authority: CertificateAuthority,
 }
 
 impl Site {
     pub fn new() -> Self {
-        let Issued { cert, key } = Authority::create(days(-10..10)).unwrap();
-        let site = Self { directory: tempfile::tempdir().unwrap(), authority: Authority::open(&key).unwrap() };
+        let IssuedCertificate { cert, key } = CertificateAuthority::create(days(-10..10)).unwrap();
+        let site = Self { directory: tempfile::tempdir().unwrap(), authority: CertificateAuthority::open(&key).unwrap() };
         site.write("ca.crt", &cert);
         site.write("admin.password", &format!("{ADMIN_PASSWORD}\n"));
         site.write("keys.json", &key_set(1));
@@ -56,28 +56,28 @@ impl Site {
         self.path(name)
     }
 
-    pub fn broker_certificate(&self, valid: Range<i64>) -> Issued {
+    pub fn broker_certificate(&self, valid: Range<i64>) -> IssuedCertificate {
         self.authority.broker("broker", &[HOST.to_owned()], valid).unwrap()
     }
 
-    pub fn client_certificate(&self, name: &str) -> Issued {
+    pub fn client_certificate(&self, name: &str) -> IssuedCertificate {
         self.authority.client(name, days(-1..1)).unwrap()
     }
 
     /// Makes this the broker's certificate.
-    pub fn install(&self, issued: &Issued) {
+    pub fn install(&self, issued: &IssuedCertificate) {
         self.write("tls.crt", &issued.cert);
         self.write("tls.key", &issued.key);
     }
 
     /// A client that trusts this site's authority, and shows `own`.
-    pub fn trusting(&self, own: Option<&Issued>) -> Arc<ClientConfig> {
+    pub fn trusting(&self, own: Option<&IssuedCertificate>) -> Arc<ClientConfig> {
         let own = own.map(|own| (self.write("client.crt", &own.cert), self.write("client.key", &own.key)));
         client_config(Some(&self.path("ca.crt")), own.as_ref().map(|(cert, key)| (&**cert, &**key))).unwrap()
     }
 
     /// Connects by TLS. In TLS 1.3 the client learns only at its first request that its certificate is refused.
-    pub fn connect(&self, broker: SocketAddr, own: Option<&Issued>) -> Client {
+    pub fn connect(&self, broker: SocketAddr, own: Option<&IssuedCertificate>) -> Client {
         through_tls(broker, self.trusting(own), HOST).unwrap()
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla::broker::{Broker, Env, Tuning};
 use ottla::clock::Clock;
 use ottla::config::{Config, Durability};
-use ottla::coordinator::Tamper;
+use ottla::coordinator::CoordinatorFaultHook;
 use ottla::flaws::{Flaw, Flaws};
 use ottla::ids::{ReplicaId, Timestamp};
 use ottla::log::disk::mem_disk::MemDisk;
@@ -144,7 +144,7 @@ struct State {
     sync_fails: bool,
     start_errors: Vec<String>,
     adjust: Adjust,
-    tamper: Option<Arc<dyn Tamper<GroupShard>>>,
+    tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
     /// The fault for the current process, and those for later ones.
     armed: Option<FaultAt>,
     planned: VecDeque<FaultAt>,
@@ -303,7 +303,7 @@ impl SimBroker {
     pub fn configure(
         &self,
         adjust: impl Fn(&mut Config) + Send + Sync + 'static,
-        tamper: Option<Arc<dyn Tamper<GroupShard>>>,
+        tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
     ) {
         let mut state = self.lock();
         (state.adjust, state.tamper) = (Arc::new(adjust), tamper);

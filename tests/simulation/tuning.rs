@@ -111,7 +111,7 @@ impl ActivityCounter {
         let mut resting: BTreeMap<PartitionId, bool> = BTreeMap::new();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            for replica in running.replicas.open_where(|it| it.group().is_resting() != resting.contains_key(&it.id())) {
+            for replica in running.replicas.open_where(|it| it.group().is_hibernating() != resting.contains_key(&it.id())) {
                 match resting.remove(&replica.id()) {
                     Some(true) => self.lock().leaders_woken += 1,
                     Some(false) => self.lock().followers_woken += 1,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla::broker::{Broker, BrokerError, Env};
 use ottla::clock::SystemClock;
 use ottla::config::{Config, HostPort};
-use ottla::coordinator::Tamper;
+use ottla::coordinator::CoordinatorFaultHook;
 use ottla::flaws::Flaws;
 use ottla::log::disk::Disk;
 use ottla::log::disk::mem_disk::MemDisk;
@@ -112,7 +112,7 @@ pub struct Builder {
     disk: Option<MemDisk>,
     boot_id: String,
     fatal: FatalHook,
-    tamper: Option<Arc<dyn Tamper<GroupShard>>>,
+    tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>,
 }
 
 impl Builder {
@@ -145,7 +145,7 @@ impl Builder {
     }
 
     /// Puts `tamper` between the coordinators and what they commit.
-    pub fn tamper(mut self, tamper: Arc<dyn Tamper<GroupShard>>) -> Self {
+    pub fn tamper(mut self, tamper: Arc<dyn CoordinatorFaultHook<GroupShard>>) -> Self {
         self.tamper = Some(tamper);
         self
     }

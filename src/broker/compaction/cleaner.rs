@@ -11,21 +11,21 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Duration, Instant, sleep_until};
 
 use crate::broker::partitions::Partitions;
-use crate::broker::retry::RetryPause;
+use crate::broker::retry::RetryBackoff;
 use crate::broker::tasks::stopped;
 use crate::config::Config;
 use crate::ids::PartitionId;
 use crate::log::LogError;
-use crate::log::cleaned::{CleanError, CleanOptions, Pass};
+use crate::log::cleaned::{CleanError, CleanOptions, CleanerPass};
 use crate::log::disk::Lane;
-use crate::raft::blocking::{check_room_to_clean, on_disk, swap};
+use crate::raft::blocking::{check_compaction_space, on_disk, swap};
 use crate::replica::{Replica, log_config};
 use crate::sync::Mutex;
 
 /// The number of bytes processed per step. A step takes less than a millisecond, because a client request may be waiting for the same core.
 const STEP_BYTES: u64 = 1 << 20;
 /// The minimum and maximum backoff before a failed pass is retried. The duration of the failed pass is added to the backoff.
-const AGAIN_AFTER: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(30);
+const RETRY_BACKOFF: RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(30);
 /// A cleaned segment spans at most `retention.ms` divided by this number, unless it is built from a single segment.
 const RETENTION_PARTS: i64 = 8;
 /// How late a timer may fire. A delay up to this long is credited to the cleaner's sleep time.
@@ -35,28 +35,28 @@ pub(in crate::broker) struct Cleaner {
     pub(super) partitions: Arc<Partitions>,
     memory_bytes: usize,
     bytes_per_second: u64,
-    queue: Mutex<Queue>,
+    queue: Mutex<CleanerQueue>,
     wake: Notify,
 }
 
 #[derive(Default)]
-struct Queue {
+struct CleanerQueue {
     /// The partitions waiting for a pass, with their dirty ratios.
     waiting: BTreeMap<PartitionId, u32>,
     running: Option<PartitionId>,
     /// The partitions whose last pass failed.
-    blocked: BTreeMap<PartitionId, Blocked>,
+    blocked: BTreeMap<PartitionId, FailedPass>,
 }
 
 #[derive(Clone)]
-struct Blocked {
-    pause: RetryPause,
+struct FailedPass {
+    pause: RetryBackoff,
     waits_for: String,
     /// The free disk space, in bytes, that the failed pass needed. It is cached because recomputing it would read the whole dirty part of the log.
     room: Option<u64>,
 }
 
-impl Blocked {
+impl FailedPass {
     /// Returns the state after another failed pass, with a backoff that starts at `from`.
     fn after(last: Option<&Self>, error: &CleanError, from: Instant) -> Self {
         let waits_for = match error {
@@ -68,7 +68,7 @@ impl Blocked {
         let is_damage = matches!(error, CleanError::Log(LogError::Damaged(_)));
         let last = last.filter(|last| !is_damage || last.waits_for == waits_for);
         let room = if let CleanError::Room(bytes) = error { Some(*bytes) } else { None };
-        Self { pause: RetryPause::after(last.map(|last| last.pause), AGAIN_AFTER, from), waits_for, room }
+        Self { pause: RetryBackoff::after(last.map(|last| last.pause), RETRY_BACKOFF, from), waits_for, room }
     }
 }
 
@@ -96,7 +96,7 @@ impl Cleaner {
     }
 
     /// Clears the failure state of a partition that no longer needs a pass.
-    pub(super) fn forget(&self, id: PartitionId) {
+    pub(super) fn clear_failure(&self, id: PartitionId) {
         self.queue.lock().blocked.remove(&id);
     }
 
@@ -125,34 +125,34 @@ impl Cleaner {
         let Some(replica) = self.partitions.replicas.get(id) else { return };
 
         let began = Instant::now();
-        let passed = self.pass(&replica).await;
+        let passed = self.run_pass(&replica).await;
         self.partitions.metrics.compaction.took(began.elapsed());
         match passed {
-            Ok(()) => self.forget(id),
+            Ok(()) => self.clear_failure(id),
             Err(CleanError::Superseded | CleanError::Log(LogError::Closed)) => return,
-            Err(error) => self.block(id, &error, began.elapsed()),
+            Err(error) => self.record_failure(id, &error, began.elapsed()),
         }
         self.queue.lock().running = None;
         self.partitions.compaction_due.add(id);
     }
 
-    fn block(&self, id: PartitionId, error: &CleanError, took: Duration) {
+    fn record_failure(&self, id: PartitionId, error: &CleanError, took: Duration) {
         let last = self.queue.lock().blocked.get(&id).cloned();
-        let blocked = Blocked::after(last.as_ref(), error, Instant::now() + took);
+        let blocked = FailedPass::after(last.as_ref(), error, Instant::now() + took);
         if last.is_none_or(|last| last.waits_for != blocked.waits_for) {
             tracing::warn!(partition = %id, waits_for = blocked.waits_for, "a compaction pass is postponed");
         }
         self.queue.lock().blocked.insert(id, blocked);
     }
 
-    async fn pass(&self, replica: &Replica) -> Result<(), CleanError> {
+    async fn run_pass(&self, replica: &Replica) -> Result<(), CleanError> {
         let (log, cleaning, metrics) = (replica.log(), replica.cleaning(), &self.partitions.metrics.compaction);
         if cleaning.is_done(log.cleaned()) {
             return Ok(());
         }
         let lacked = self.queue.lock().blocked.get(&log.id()).and_then(|blocked| blocked.room);
         if let Some(bytes) = lacked {
-            check_room_to_clean(log, bytes).await?;
+            check_compaction_space(log, bytes).await?;
         }
 
         // Flush the log first, because the journal may only refer to offsets that are durable (`durable-before-named`).
@@ -160,7 +160,7 @@ impl Cleaner {
         log.mark_flushed();
 
         let (mut pass, mut next) = (
-            Box::new(Pass::begin(log, cleaning, self.options(replica))?.starting_at(replica.log_start())),
+            Box::new(CleanerPass::begin(log, cleaning, self.options(replica))?.starting_at(replica.log_start())),
             Instant::now(),
         );
         loop {
@@ -204,17 +204,17 @@ impl Cleaner {
 mod tests {
     use super::*;
     use crate::ids::{Offset, RaftIndex};
-    use crate::log::entry::Fault;
-    use crate::log::{Damage, SegmentName};
+    use crate::log::entry::EntryFault;
+    use crate::log::{CorruptRange, SegmentName};
 
     fn damage_at(position: u64) -> CleanError {
-        let damage = Damage {
+        let damage = CorruptRange {
             segment: SegmentName::default(),
             path: "segment.log".to_owned(),
             position: position..position + 100,
             indexes: RaftIndex(1)..RaftIndex(2),
             offsets: Offset(1)..Offset(2),
-            fault: Fault::Header,
+            fault: EntryFault::Header,
         };
         LogError::Damaged(Box::new(damage)).into()
     }
@@ -222,7 +222,7 @@ mod tests {
     fn pauses_ms(errors: &[CleanError]) -> Vec<u128> {
         let mut last = None;
         let fail = |error| {
-            let blocked = Blocked::after(last.as_ref(), error, Instant::now());
+            let blocked = FailedPass::after(last.as_ref(), error, Instant::now());
             last.insert(blocked).pause.length.as_millis()
         };
         errors.iter().map(fail).collect()

@@ -8,21 +8,21 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::cleaner::Cleaner;
-use super::visit::{Visit, Visited};
+use super::visit::{CompactionCheck, CompactionCheckState};
 use crate::broker::env::Tuning;
 use crate::broker::tasks::stopped;
 use crate::ids::PartitionId;
-use crate::metrics::CompactionFigures;
+use crate::metrics::CompactionStats;
 
 /// The number of rounds between checks of all partitions. The resulting interval matches Kafka's `log.cleaner.backoff.ms`.
-const FULL_ROUND: u32 = 15;
-const VISITS_AT_ONCE: usize = 64;
+const ROUNDS_PER_FULL_CHECK: u32 = 15;
+const MAX_CONCURRENT_CHECKS: usize = 64;
 
 /// Checks compacted partitions until `stop` becomes true.
 pub(in crate::broker) async fn run(cleaner: Arc<Cleaner>, tuning: Tuning, mut stop: watch::Receiver<bool>) {
     let (partitions, mut ticks) = (&cleaner.partitions, interval(tuning.compaction_round));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut known, mut round) = (BTreeMap::<PartitionId, Visited>::new(), 0);
+    let (mut known, mut round) = (BTreeMap::<PartitionId, CompactionCheckState>::new(), 0);
     loop {
         let is_round = tokio::select! {
             biased;
@@ -33,7 +33,7 @@ pub(in crate::broker) async fn run(cleaner: Arc<Cleaner>, tuning: Tuning, mut st
 
         let mut due = partitions.compaction_due.take();
         if is_round {
-            round = (round + 1) % FULL_ROUND;
+            round = (round + 1) % ROUNDS_PER_FULL_CHECK;
             due.extend(known.iter().filter(|(_, last)| round == 0 || !last.is_settled).map(|(id, _)| *id));
         }
 
@@ -41,22 +41,22 @@ pub(in crate::broker) async fn run(cleaner: Arc<Cleaner>, tuning: Tuning, mut st
         for id in due {
             let last = known.remove(&id).unwrap_or_default();
             match partitions.replicas.get(id).filter(|replica| replica.is_compacted()) {
-                Some(replica) => visits.push(Visit {
+                Some(replica) => visits.push(CompactionCheck {
                     cleaner: Arc::clone(&cleaner),
                     replica,
                     cut_patience: tuning.cut_patience,
                     last,
                 }),
-                None => cleaner.forget(id),
+                None => cleaner.clear_failure(id),
             }
         }
         known.extend(
-            futures::stream::iter(visits).map(Visit::run).buffer_unordered(VISITS_AT_ONCE).collect::<Vec<_>>().await,
+            futures::stream::iter(visits).map(CompactionCheck::run).buffer_unordered(MAX_CONCURRENT_CHECKS).collect::<Vec<_>>().await,
         );
 
         if is_round || known.is_empty() {
             let figures = known.values().map(|last| last.figures);
-            partitions.metrics.compaction.show(figures.fold(CompactionFigures::default(), CompactionFigures::with));
+            partitions.metrics.compaction.show(figures.fold(CompactionStats::default(), CompactionStats::with));
         }
     }
 }

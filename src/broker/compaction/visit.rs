@@ -5,25 +5,25 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant, timeout};
 
 use super::cleaner::Cleaner;
-use crate::broker::retry::STEP_PATIENCE;
+use crate::broker::retry::STEP_TIMEOUT;
 use crate::ids::{BrokerId, Offset, PartitionId, Timestamp};
 use crate::log::LogError;
-use crate::log::cleaned::{Cleaning, Dirty};
+use crate::log::cleaned::{CompactionTarget, DirtyStats};
 use crate::log::disk::Lane;
 use crate::machine::compaction::{CompactionState, dirty_ratio};
-use crate::machine::controller::{Controller, Level};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion};
 use crate::machine::partition::Command;
-use crate::metrics::CompactionFigures;
+use crate::metrics::CompactionStats;
 use crate::raft::blocking::{on_disk, swap};
 use crate::raft::transport::cleaned::cleaned_end;
 use crate::replica::Replica;
 
 /// The state carried from one compaction check of a partition to the next.
 #[derive(Default)]
-pub(super) struct Visited {
+pub(super) struct CompactionCheckState {
     /// Whether the partition has no compaction work until it is written to or its records age.
     pub(super) is_settled: bool,
-    pub(super) figures: CompactionFigures,
+    pub(super) figures: CompactionStats,
     /// The offset compacted locally, and the time since which the Raft purge point has been waiting to advance to it.
     cut_waits: Option<(Offset, Instant)>,
     /// While followers are catching up: a counter of the data sent to them, and the time it last changed.
@@ -34,23 +34,23 @@ pub(super) struct Visited {
     requests: u32,
 }
 
-pub(super) struct Visit {
+pub(super) struct CompactionCheck {
     pub(super) cleaner: Arc<Cleaner>,
     pub(super) replica: Arc<Replica>,
     pub(super) cut_patience: Duration,
-    pub(super) last: Visited,
+    pub(super) last: CompactionCheckState,
 }
 
-impl Visit {
-    pub(super) async fn run(mut self) -> (PartitionId, Visited) {
+impl CompactionCheck {
+    pub(super) async fn run(mut self) -> (PartitionId, CompactionCheckState) {
         self.last.is_settled = false;
-        if let Err(error) = self.visit().await {
+        if let Err(error) = self.check_partition().await {
             tracing::debug!(partition = %self.replica.id(), %error, "failed to check a log for compaction; will retry");
         }
         (self.replica.id(), self.last)
     }
 
-    async fn visit(&mut self) -> Result<(), LogError> {
+    async fn check_partition(&mut self) -> Result<(), LogError> {
         let (id, log) = (self.replica.id(), Arc::clone(self.replica.log()));
         // Drop expired cleaned segments, unless a pass is running: swapping segments would restart it.
         if let Some(expired) = log.cleaned_before(self.replica.log_start()).filter(|_| !self.cleaner.is_running(id)) {
@@ -60,19 +60,19 @@ impl Visit {
 
         let (leads, was_done) = (self.replica.term().is_some(), self.is_done());
         let answered = if was_done { std::mem::take(&mut self.last.requests) } else { 0 };
-        let behind = if leads { self.note_cleaned().await } else { None };
-        let is_cut = self.move_cut();
+        let behind = if leads { self.commit_cleaned_offset().await } else { None };
+        let is_cut = self.advance_purge_limit();
         let mut dirty = self.dirty().await?;
         let mut waits_for = None;
         if leads && was_done {
-            waits_for = self.decide(&mut dirty, answered).await?.map(str::to_owned);
+            waits_for = self.propose_pass_if_due(&mut dirty, answered).await?.map(str::to_owned);
         }
 
         let (is_done, cleaned_bytes) = (self.is_done(), log.cleaned_bytes());
         let ratio = dirty_ratio(&dirty, cleaned_bytes);
         let blocked = if is_done { None } else { self.cleaner.add(id, ratio) };
         if is_done {
-            self.cleaner.forget(id);
+            self.cleaner.clear_failure(id);
             waits_for = behind.map(|broker| format!("broker {broker} to compact")).or(waits_for);
         } else {
             waits_for = blocked.clone().or(Some("the cleaner".to_owned()));
@@ -87,14 +87,14 @@ impl Visit {
         });
 
         let age_ms = dirty.since.and_then(|since| u64::try_from(self.now().0 - since.0).ok()).unwrap_or(0);
-        let figures = CompactionFigures {
+        let figures = CompactionStats {
             dirty_bytes: dirty.bytes,
             dirty_ratio: ratio,
             oldest_dirty: Duration::from_millis(age_ms),
             blocked: blocked.is_some().into(),
         };
         self.last.figures =
-            if self.replica.config().compact || !is_done { figures } else { CompactionFigures::default() };
+            if self.replica.config().compact || !is_done { figures } else { CompactionStats::default() };
         Ok(())
     }
 
@@ -110,7 +110,7 @@ impl Visit {
         self.replica.cleaning().is_done(self.replica.log().cleaned())
     }
 
-    async fn dirty(&self) -> Result<Dirty, LogError> {
+    async fn dirty(&self) -> Result<DirtyStats, LogError> {
         let (log, marks) = (Arc::clone(self.replica.log()), self.replica.watermarks());
         let lag = Some(self.replica.config().compaction.min_lag_ms).filter(|lag| *lag > 0);
         let older_than = lag.map(|lag| Timestamp(self.now().0.saturating_sub(lag)));
@@ -122,11 +122,11 @@ impl Visit {
 
     /// Proposes a command and returns whether it was applied before the timeout.
     async fn propose(&self, command: Command) -> bool {
-        timeout(STEP_PATIENCE, self.replica.command(command.encode())).await == Ok(Ok(()))
+        timeout(STEP_TIMEOUT, self.replica.command(command.encode())).await == Ok(Ok(()))
     }
 
     /// Commits the offset up to which all replicas have compacted, if it has advanced. Returns a broker that is behind this one, if there is any.
-    async fn note_cleaned(&self) -> Option<BrokerId> {
+    async fn commit_cleaned_offset(&self) -> Option<BrokerId> {
         let (node, group) = (&self.cleaner.partitions.node, self.replica.group());
         let noted = self.state().cleaned().map_or(Offset(0), |(upto, _)| upto);
         let (mut lowest, mut behind) = (self.replica.log().cleaned().end, None);
@@ -137,7 +137,7 @@ impl Visit {
             if !node.is_alive(other.broker) {
                 return Some(other.broker);
             }
-            let told = timeout(STEP_PATIENCE, cleaned_end(node, group.id(), other)).await;
+            let told = timeout(STEP_TIMEOUT, cleaned_end(node, group.id(), other)).await;
             let end = told.ok().and_then(Result::ok).unwrap_or(noted);
             if end < lowest {
                 (lowest, behind) = (end, Some(other.broker));
@@ -150,10 +150,10 @@ impl Visit {
     }
 
     /// Allows the Raft log to be purged up to the offset that other replicas still need. Returns whether the purge limit has reached the end of the compacted range.
-    fn move_cut(&mut self) -> bool {
+    fn advance_purge_limit(&mut self) -> bool {
         let (log, now) = (Arc::clone(self.replica.log()), Instant::now());
         let mut limit = self.state().cleaned().map_or(Offset(0), |(upto, _)| upto);
-        if self.fills_replica() {
+        if self.has_follower_catching_up() {
             // Do not purge while a follower is catching up, or it would need another full copy of the cleaned segments.
             (limit, self.last.cut_waits) = (Offset(0), None);
         }
@@ -176,7 +176,7 @@ impl Visit {
     }
 
     /// Returns whether this replica is the leader of a follower that is catching up (new, or behind the purge point) and making progress. A follower that is offline or out of disk space is ignored, so that it cannot fill up this disk too.
-    fn fills_replica(&mut self) -> bool {
+    fn has_follower_catching_up(&mut self) -> bool {
         let (log, members) = (self.replica.log(), self.replica.group().members());
         let cut = log.state().purged.map(|cut| cut.index);
         let filled = members.held.iter().filter(|(other, held)| {
@@ -186,18 +186,18 @@ impl Visit {
             filled.map(|(_, held)| held.map_or(0, |held| held.0) + log.cleaned().lendings).reduce(u64::wrapping_add);
         self.last.filled =
             sent.map(|sent| self.last.filled.filter(|(before, _)| *before == sent).unwrap_or((sent, Instant::now())));
-        self.last.filled.is_some_and(|(_, since)| since.elapsed() < self.cut_patience.max(STEP_PATIENCE))
+        self.last.filled.is_some_and(|(_, since)| since.elapsed() < self.cut_patience.max(STEP_TIMEOUT))
     }
 
     /// Proposes a compaction pass if one is due. Returns the condition that compaction is waiting for, if any.
-    async fn decide(&mut self, dirty: &mut Dirty, answered: u32) -> Result<Option<&'static str>, LogError> {
+    async fn propose_pass_if_due(&mut self, dirty: &mut DirtyStats, answered: u32) -> Result<Option<&'static str>, LogError> {
         let (topic, log, now) = (self.replica.config(), Arc::clone(self.replica.log()), self.now());
         let (config, requests) = (topic.compaction, self.replica.compaction_status().requests.saturating_sub(answered));
         if !topic.compact {
             self.last.requests = requests;
             return Ok(Some("cleanup.policy=compact"));
         }
-        if self.cleaner.partitions.controller.read(Controller::level) < Level::COMPACTION {
+        if self.cleaner.partitions.controller.read(ClusterMetadata::cluster_version) < ClusterVersion::COMPACTION {
             return Ok(Some("`ottla cluster upgrade`"));
         }
 
@@ -223,7 +223,7 @@ impl Visit {
         if expires || (is_due && dirty.cleanable_end.is_some()) {
             let upto = dirty.cleanable_end.filter(|_| is_due).unwrap_or(log.cleaned().end).max(horizon);
             if !self
-                .propose(Command::Clean(Cleaning { upto, horizon, high_watermark: marks.high_watermark.max(upto) }))
+                .propose(Command::Clean(CompactionTarget { upto, horizon, high_watermark: marks.high_watermark.max(upto) }))
                 .await
             {
                 return Ok(Some("a majority of its replicas"));
@@ -234,10 +234,10 @@ impl Visit {
         self.last.overdue = is_overdue.then(Instant::now).or(self.last.overdue);
         let is_held = log.active_start().is_some_and(|(_, first)| marks.last_stable() < first);
         Ok(match dirty {
-            Dirty { bytes: 0, .. } => None,
-            Dirty { is_too_young: true, .. } => Some("min.compaction.lag.ms"),
+            DirtyStats { bytes: 0, .. } => None,
+            DirtyStats { is_too_young: true, .. } => Some("min.compaction.lag.ms"),
             _ if is_held => Some("an open transaction"),
-            Dirty { cleanable_end: Some(_), .. } => Some("min.cleanable.dirty.ratio"),
+            DirtyStats { cleanable_end: Some(_), .. } => Some("min.cleanable.dirty.ratio"),
             _ => Some("the active segment to be rolled"),
         })
     }

@@ -7,10 +7,10 @@ use crate::raft::transport::cleaned::copy;
 use crate::replica::Replica;
 
 /// Replaces each corrupt cleaned segment with a copy from another replica. The error lists the ranges that are still corrupt, with the reasons.
-pub(super) async fn mend(node: &Node, replica: &Replica, metrics: &Metrics) -> Result<(), String> {
+pub(super) async fn repair_cleaned_segments(node: &Node, replica: &Replica, metrics: &Metrics) -> Result<(), String> {
     let (log, mut left) = (replica.log(), Vec::new());
     for damage in log.cleaned_damage() {
-        match copy_from_any(node, replica, || CleanedCopy::of_damaged(log, damage.segment.first_offset)).await {
+        match copy_from_any(node, replica, || CleanedCopy::for_corrupt_segment(log, damage.segment.first_offset)).await {
             Ok(()) => {
                 metrics.mended_ranges.inc();
                 tracing::warn!(partition = %log.id(), %damage, "repaired a corrupt range");
@@ -22,7 +22,7 @@ pub(super) async fn mend(node: &Node, replica: &Replica, metrics: &Metrics) -> R
 }
 
 /// Copies the output of the last compaction pass from another replica, if an unrepairable corrupt range prevents this replica from running the pass itself. The other replicas may have purged the affected entries, and after the copy this replica purges them too.
-pub(super) async fn copy_past_damage(node: &Node, replica: &Replica) {
+pub(super) async fn copy_past_corruption(node: &Node, replica: &Replica) {
     let (log, upto) = (replica.log(), replica.cleaning().upto);
     if log.cleaned().end < upto
         && log.damage().iter().any(|damage| damage.offsets.start < upto)

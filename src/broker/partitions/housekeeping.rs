@@ -11,13 +11,13 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::producer_expiry::IdleProducers;
 use super::state::Partitions;
-use crate::broker::retry::STEP_PATIENCE;
+use crate::broker::retry::STEP_TIMEOUT;
 use crate::broker::tasks::stopped;
 use crate::controller::ControllerHandle;
 use crate::ids::{PartitionId, TopicId};
 use crate::log::disk::Lane;
 use crate::log::retention::{NewLogStart, RetentionRules};
-use crate::machine::controller::Scope;
+use crate::machine::controller::PartitionScope;
 use crate::machine::controller::names::is_internal;
 use crate::machine::groups::Topics as _;
 use crate::metrics::Metrics;
@@ -39,8 +39,8 @@ const REPLAY_BYTES_MAX: u64 = 256 << 20;
 /// Seconds between checks for replicas whose Raft core has terminated.
 const ENDED_ROUND: u32 = 5;
 /// The timeout for expiring consumer offsets, across all coordinators.
-const OFFSETS_PATIENCE: Duration = Duration::from_secs(30);
-const TURNS_AT_ONCE: usize = 64;
+const OFFSET_EXPIRY_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_CONCURRENT_JOBS: usize = 64;
 
 /// Runs housekeeping until `stop` becomes true. Producer ids expire after `idle` without a write.
 pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: watch::Receiver<bool>) {
@@ -69,17 +69,17 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
         }
 
         round = (round + u32::from(second)) % TIME_ROUND;
-        let look = Round { full: second && round.is_multiple_of(FULL_ROUND), by_time: second && round == 0 };
+        let look = HousekeepingRound { full: second && round.is_multiple_of(FULL_ROUND), by_time: second && round == 0 };
         let checkpoint = look.full || checkpoint_is_due;
-        let looked_at = turns_due(&partitions, &mut busy, look, (second, checkpoint));
+        let looked_at = due_jobs(&partitions, &mut busy, look, (second, checkpoint));
         has_marks |= looked_at.iter().any(|turn| turn.touched);
         // Run the jobs concurrently. Each waits for its partition's tasks, so a thousand busy partitions would take seconds in sequence.
         let turns =
-            futures::stream::iter(looked_at).map(|turn| turn.run(&partitions, look)).buffer_unordered(TURNS_AT_ONCE);
-        tell(&partitions.controller, &turns.filter_map(std::future::ready).collect::<Vec<_>>().await);
+            futures::stream::iter(looked_at).map(|turn| turn.run(&partitions, look)).buffer_unordered(MAX_CONCURRENT_JOBS);
+        log_deleted_records(&partitions.controller, &turns.filter_map(std::future::ready).collect::<Vec<_>>().await);
 
         if second {
-            partitions.flusher.room.look();
+            partitions.flusher.room.check_recovered();
         }
         if checkpoint {
             partitions.controller.checkpoint().await;
@@ -92,34 +92,34 @@ pub(crate) async fn run(partitions: Arc<Partitions>, idle: Duration, mut stop: w
 
         if look.full {
             // A broker that has not seen a topic deletion yet may have announced a leader for that topic again, so clear those entries.
-            partitions.forget_deleted(&Scope::all());
+            partitions.clear_deleted_leaders(&PartitionScope::all());
             let disk = Arc::clone(&partitions.disk);
             partitions.disk.offload(Lane::Background, Box::new(move || disk.close_idle()));
         }
         if second && round.is_multiple_of(ENDED_ROUND) {
-            partitions.name_ended(&stop).await;
+            partitions.mark_terminated_offline(&stop).await;
         }
-        producers.look(&partitions.replicas, began.elapsed()).await;
+        producers.expire_if_due(&partitions.replicas, began.elapsed()).await;
         if second {
-            partitions.forget_offsets(&mut compared, round.is_multiple_of(OFFSETS_ROUND)).await;
+            partitions.expire_consumer_offsets(&mut compared, round.is_multiple_of(OFFSETS_ROUND)).await;
         }
     }
 }
 
 /// Returns the jobs for one housekeeping round and updates the set of `busy` partitions. If `checkpoint` is set, every partition that is not hibernating gets a checkpoint.
-fn turns_due(
+fn due_jobs(
     partitions: &Partitions,
     busy: &mut BTreeSet<PartitionId>,
-    look: Round,
+    look: HousekeepingRound,
     (second, checkpoint): (bool, bool),
-) -> Vec<Turn> {
+) -> Vec<HousekeepingJob> {
     let mut looked_at = Vec::new();
     // Skip hibernating partitions unless their config has changed or time-based retention is due. Nothing else about them can change.
     let is_due = |replica: &Replica| {
         look.by_time
             || replica.is_touched()
             || busy.contains(&replica.id())
-            || (checkpoint && !replica.group().is_resting())
+            || (checkpoint && !replica.group().is_hibernating())
     };
     for replica in partitions.replicas.open_where(is_due) {
         let touched = replica.take_touched();
@@ -130,7 +130,7 @@ fn turns_due(
         // Checkpoint a partition that has just become idle, so that crash recovery has nothing to replay for it.
         let checkpoint = checkpoint || (was_busy && !touched);
         if touched || look.full || checkpoint {
-            looked_at.push(Turn { replica, touched, checkpoint });
+            looked_at.push(HousekeepingJob { replica, touched, checkpoint });
         }
     }
     looked_at
@@ -138,7 +138,7 @@ fn turns_due(
 
 impl Partitions {
     /// Removes the consumer offsets of topics deleted since metadata version `compared`. Scans all offsets for expiry instead if `all` is set, if `compared` is `None`, or if too much has changed since that version.
-    async fn forget_offsets(&self, compared: &mut Option<u64>, all: bool) {
+    async fn expire_consumer_offsets(&self, compared: &mut Option<u64>, all: bool) {
         if all {
             *compared = None;
         }
@@ -153,7 +153,7 @@ impl Partitions {
             let catch_up = self.controller.catch_up();
             let forgetting =
                 self.coordinators.expire_offsets(deleted, catch_up, move |topic| controller.topic_id(topic));
-            match tokio::time::timeout(OFFSETS_PATIENCE, forgetting).await {
+            match tokio::time::timeout(OFFSET_EXPIRY_TIMEOUT, forgetting).await {
                 Ok(true) => {}
                 // The controller is leaderless or unreachable. The next round retries in one second.
                 Ok(false) => return,
@@ -165,14 +165,14 @@ impl Partitions {
 }
 
 /// The housekeeping work for one partition in one round.
-struct Turn {
+struct HousekeepingJob {
     replica: Arc<Replica>,
     touched: bool,
     checkpoint: bool,
 }
 
-impl Turn {
-    async fn run(self, partitions: &Partitions, look: Round) -> Option<Expired> {
+impl HousekeepingJob {
+    async fn run(self, partitions: &Partitions, look: HousekeepingRound) -> Option<DeletedRecords> {
         if self.touched {
             self.replica.log().mark_flushed();
             if self.replica.is_compacted() {
@@ -185,7 +185,7 @@ impl Turn {
         // Emptying a partition rolls its log, so a busy partition with `retention.bytes=0` is only emptied when it is checkpointed.
         let may_empty = self.checkpoint && self.replica.config().retention_bytes == Some(0);
         if self.touched || look.full || may_empty {
-            visit(partitions, &self.replica, look, may_empty).await
+            apply_retention(partitions, &self.replica, look, may_empty).await
         } else {
             None
         }
@@ -193,16 +193,16 @@ impl Turn {
 }
 
 /// The records that retention deleted from one partition.
-struct Expired {
+struct DeletedRecords {
     topic: TopicId,
     records: i64,
     by: RetentionRules,
 }
 
 /// Logs one line per topic with the number of records that retention deleted. Operators look for this line when new records disappear, for example because their timestamps are in seconds.
-fn tell(controller: &ControllerHandle, expired: &[Expired]) {
+fn log_deleted_records(controller: &ControllerHandle, expired: &[DeletedRecords]) {
     let mut topics: BTreeMap<TopicId, (u32, i64, RetentionRules)> = BTreeMap::new();
-    for Expired { topic, records, by } in expired {
+    for DeletedRecords { topic, records, by } in expired {
         let (partitions, all, rules) = topics.entry(*topic).or_default();
         (*partitions, *all) = (*partitions + 1, *all + records);
         *rules = RetentionRules { size: rules.size || by.size, time: rules.time || by.time };
@@ -216,12 +216,12 @@ fn tell(controller: &ControllerHandle, expired: &[Expired]) {
 }
 
 #[derive(Clone, Copy)]
-struct Round {
+struct HousekeepingRound {
     full: bool,
     by_time: bool,
 }
 
-async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round, may_empty: bool) -> Option<Expired> {
+async fn apply_retention(partitions: &Partitions, replica: &Arc<Replica>, round: HousekeepingRound, may_empty: bool) -> Option<DeletedRecords> {
     let mut expired = None;
     let (looked_at, now) = (Arc::clone(replica), partitions.clock.now());
     let look = move || {
@@ -247,7 +247,7 @@ async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round, ma
             // Sync the journal first. A purge only uses durable checkpoints, and the next purge does not run until the log start offset advances again.
             let (done, synced) = tokio::sync::oneshot::channel();
             partitions.journal.sync(Box::new(move |outcome| drop(done.send(outcome))));
-            drop(tokio::time::timeout(STEP_PATIENCE, synced).await);
+            drop(tokio::time::timeout(STEP_TIMEOUT, synced).await);
         }
         replica.group().purge().await;
     }
@@ -259,9 +259,9 @@ async fn visit(partitions: &Partitions, replica: &Arc<Replica>, round: Round, ma
     expired
 }
 
-async fn move_log_start(metrics: &Metrics, replica: &Arc<Replica>, due: NewLogStart) -> Option<Expired> {
+async fn move_log_start(metrics: &Metrics, replica: &Arc<Replica>, due: NewLogStart) -> Option<DeletedRecords> {
     let before = replica.watermarks().log_start;
-    let Ok(moved) = tokio::time::timeout(STEP_PATIENCE, replica.move_log_start(due.log_start)).await else {
+    let Ok(moved) = tokio::time::timeout(STEP_TIMEOUT, replica.move_log_start(due.log_start)).await else {
         tracing::warn!(partition = %replica.id(), "timed out advancing the log start offset: the partition has no quorum or no disk space; will retry");
         return None;
     };
@@ -269,7 +269,7 @@ async fn move_log_start(metrics: &Metrics, replica: &Arc<Replica>, due: NewLogSt
         Ok(()) => {
             metrics.log_start_moves.inc();
             tracing::debug!(partition = %replica.id(), log_start = %due.log_start, by = %due.by, "retention advanced the log start offset");
-            Some(Expired { topic: replica.id().topic, records: due.log_start.0 - before.0, by: due.by })
+            Some(DeletedRecords { topic: replica.id().topic, records: due.log_start.0 - before.0, by: due.by })
         }
         Err(error) => {
             tracing::warn!(partition = %replica.id(), %error, "retention failed to advance the log start offset; will retry");

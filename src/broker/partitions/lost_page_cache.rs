@@ -12,32 +12,32 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::state::Partitions;
-use super::wanted::Wanted;
+use super::wanted::AssignedPartition;
 use crate::broker::error::BrokerError;
-use crate::broker::identity::{DataDir, LifeState};
+use crate::broker::identity::{DataDir, RunState};
 use crate::flaws::Flaw;
 use crate::ids::{PartitionId, ReplicaId};
 use crate::log::disk::Lane;
-use crate::machine::controller::{Controller, Scope};
+use crate::machine::controller::{ClusterMetadata, PartitionScope};
 use crate::machine::topic_config::Durability;
 use crate::raft::blocking::on_disk;
 
 /// How long to wait for partitions to have a leader. A partition elects one within this time if a majority of its replicas are intact. Local replicas must not vote during the wait.
-const LEADERS_HEARD_AFTER: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Partitions {
     /// Waits for the replicated partitions in `wanted` to have a leader, and returns the ones that are still leaderless at the timeout.
-    async fn without_leader(&self, wanted: &BTreeMap<PartitionId, Wanted>) -> BTreeSet<PartitionId> {
+    async fn leaderless_after_wait(&self, wanted: &BTreeMap<PartitionId, AssignedPartition>) -> BTreeSet<PartitionId> {
         let shared = wanted.iter().filter(|(_, wanted)| wanted.is_shared).map(|(id, _)| *id);
         let mut orphans: BTreeSet<PartitionId> = shared.collect();
-        let until = Instant::now() + LEADERS_HEARD_AFTER;
+        let until = Instant::now() + LEADER_WAIT_TIMEOUT;
         loop {
             orphans.retain(|id| self.node.leader(*id).is_none());
             if orphans.is_empty() || Instant::now() >= until {
                 return orphans;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -50,13 +50,13 @@ impl Partitions {
             return Ok(());
         }
 
-        let mut wanted = self.wanted(&Scope::all());
+        let mut wanted = self.assigned_partitions(&PartitionScope::all());
         // Check both sources. The `page-cache-topics` file covers topics that were switched to `fsync` after the power loss. The topic config covers data written by older releases, which did not have that file.
         wanted.retain(|id, wanted| {
             self.page_cache_topics.has(id.topic) || wanted.config.durability == Durability::PageCache
         });
 
-        let orphans = self.without_leader(&wanted).await;
+        let orphans = self.leaderless_after_wait(&wanted).await;
         for id in &orphans {
             tracing::error!(
                 topic = wanted[id].name, partition = %id,
@@ -70,14 +70,14 @@ impl Partitions {
             wanted.map(|(id, wanted)| (id, (wanted.name, wanted.me))).collect();
         let forgotten: Vec<_> = names.iter().map(|(id, (_, me))| (*id, *me)).collect();
         let replace =
-            |controller: &Controller| Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()));
+            |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()));
         if let Err(error) = self.controller.change(replace).await {
             return Err(BrokerError::Controller(format!(
                 "replace the page-cache replicas that may have lost data in a power failure: {error}"
             )));
         }
 
-        for (id, wanted) in self.wanted(&Scope::all()) {
+        for (id, wanted) in self.assigned_partitions(&PartitionScope::all()) {
             if let Some((name, old)) = names.get(&id) {
                 tracing::warn!(
                     topic = name, partition = %id, old = old.incarnation.0, new = wanted.me.incarnation.0,
@@ -89,7 +89,7 @@ impl Partitions {
 
         // Update `life.toml` last, so that after a crash before this point, the next start still knows that the page cache was lost.
         let (home, boot_id) = (Arc::clone(home), boot_id.to_owned());
-        on_disk(&self.disk, Lane::Read, move || home.record(LifeState::Running, &boot_id)).await??;
+        on_disk(&self.disk, Lane::Read, move || home.record(RunState::Running, &boot_id)).await??;
         Ok(())
     }
 }

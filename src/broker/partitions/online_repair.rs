@@ -12,13 +12,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::cleaned_repair;
-use crate::broker::retry::{LoggedReason, RetryPause};
+use crate::broker::retry::{LoggedReason, RetryBackoff};
 use crate::broker::tasks::stopped;
 use crate::controller::handle::ControllerHandle;
 use crate::controller::leadership::hand_over;
 use crate::ids::{BrokerId, PartitionId};
 use crate::log::disk::Lane;
-use crate::log::{Damage, DamageHandler, Gap, Log, MendError};
+use crate::log::{CorruptRange, CorruptionHandler, RepairableRange, Log, OnlineRepairError};
 use crate::metrics::Metrics;
 use crate::raft::Node;
 use crate::raft::blocking::on_disk;
@@ -28,10 +28,10 @@ use crate::replica::ReplicaSet;
 use crate::sync::Mutex;
 
 /// The initial backoff before a failed repair is retried.
-pub(super) const AGAIN_AFTER: Duration = Duration::from_millis(500);
-const AGAIN_AFTER_MAX: Duration = Duration::from_secs(30);
+pub(super) const REPAIR_BACKOFF_MIN: Duration = Duration::from_millis(500);
+const REPAIR_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// The maximum number of logs repaired concurrently.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT_REPAIRS: usize = 4;
 
 /// Receives corruption reports and tracks which logs need a repair.
 pub(crate) struct ReplicaRepair {
@@ -44,14 +44,14 @@ pub(crate) struct ReplicaRepair {
 }
 
 /// Forwards the corruption reports of one log to `ReplicaRepair`.
-struct DamageObserver {
+struct CorruptionObserver {
     id: PartitionId,
     /// A weak reference that avoids a cycle: `ReplicaRepair` owns the node, and the node owns the log.
     replica_repair: Weak<ReplicaRepair>,
 }
 
-impl DamageHandler for DamageObserver {
-    fn found(&self, damage: &Damage) {
+impl CorruptionHandler for CorruptionObserver {
+    fn found(&self, damage: &CorruptRange) {
         let Some(replica_repair) = self.replica_repair.upgrade() else {
             tracing::error!(partition = %self.id, %damage, "a range of the log is corrupt; the broker has stopped");
             return;
@@ -59,7 +59,7 @@ impl DamageHandler for DamageObserver {
         replica_repair.metrics.corrupt_ranges.inc();
         if self.mends() {
             tracing::error!(partition = %self.id, %damage, "a range of the log is corrupt; fetching it from another replica");
-            replica_repair.add_due(self.id);
+            replica_repair.schedule_repair(self.id);
         } else {
             tracing::error!(
                 partition = %self.id, %damage,
@@ -70,7 +70,7 @@ impl DamageHandler for DamageObserver {
 
     fn remains(&self) {
         if let Some(replica_repair) = self.replica_repair.upgrade().filter(|_| self.mends()) {
-            replica_repair.add_due(self.id);
+            replica_repair.schedule_repair(self.id);
         }
     }
 
@@ -93,7 +93,7 @@ impl ReplicaRepair {
 
     /// Registers a log, so that corruption found in it is repaired and other brokers can fetch entries from it for their own repairs.
     pub(crate) fn watch(self: &Arc<Self>, log: &Arc<Log>) {
-        log.set_damage_handler(Box::new(DamageObserver { id: log.id(), replica_repair: Arc::downgrade(self) }));
+        log.set_damage_handler(Box::new(CorruptionObserver { id: log.id(), replica_repair: Arc::downgrade(self) }));
         self.node.groups().lend(log);
 
         let cleaned = log.cleaned_damage();
@@ -102,7 +102,7 @@ impl ReplicaRepair {
             .for_each(|damage| tracing::error!(partition = %log.id(), %damage, "a range of the log is corrupt"));
         let known = log.damage().len() + cleaned.len();
         self.metrics.corrupt_ranges.inc_by(u64::try_from(known).expect("a count fits in u64"));
-        if known > 0 && !log.mends_damage() {
+        if known > 0 && !log.repairs_corruption() {
             tracing::error!(partition = %log.id(), "corrupt ranges are not served, and no other replica has them; run `ottla repair`");
         }
     }
@@ -114,7 +114,7 @@ impl ReplicaRepair {
         let mut peers: Vec<BrokerId> = controller.read(|controller| match id {
             PartitionId::CONTROLLER => controller.brokers().map(|(broker, _)| broker).collect(),
             _ => {
-                let removing = controller.pending_move(id).map(|moving| moving.removing.as_slice()).unwrap_or_default();
+                let removing = controller.pending_reassignment(id).map(|moving| moving.removing.as_slice()).unwrap_or_default();
                 let all = controller.replicas(id).unwrap_or_default().iter().chain(removing);
                 all.map(|replica| replica.broker).collect()
             }
@@ -125,7 +125,7 @@ impl ReplicaRepair {
     }
 
     /// Returns the reachable brokers among [`Self::peers`].
-    pub(super) fn heard(&self, id: PartitionId) -> BTreeSet<BrokerId> {
+    pub(super) fn reachable_peers(&self, id: PartitionId) -> BTreeSet<BrokerId> {
         self.peers(id).into_iter().filter(|peer| self.node.is_alive(*peer)).collect()
     }
 
@@ -134,19 +134,19 @@ impl ReplicaRepair {
     }
 
     /// Schedules a repair of the partition's log.
-    pub(super) fn add_due(&self, id: PartitionId) {
+    pub(super) fn schedule_repair(&self, id: PartitionId) {
         self.due.lock().insert(id);
         self.wake.notify_one();
     }
 
     /// Repairs as many corrupt ranges of a log as possible. The error lists the remaining ranges, with the reasons.
-    pub(crate) async fn mend(&self, log: &Arc<Log>) -> Result<(), String> {
+    pub(crate) async fn repair_log(&self, log: &Arc<Log>) -> Result<(), String> {
         let links = self.links(log.id());
-        self.mend_by(log, &links).await
+        self.repair_log_from(log, &links).await
     }
 
     /// Repairs a log like [`Self::mend`], but fetches the entries from the peers in `links`.
-    pub(crate) async fn mend_by(&self, log: &Arc<Log>, links: &[Arc<Link>]) -> Result<(), String> {
+    pub(crate) async fn repair_log_from(&self, log: &Arc<Log>, links: &[Arc<Link>]) -> Result<(), String> {
         loop {
             let (disk, looked_at) = (log.disk(), Arc::clone(log));
             let found =
@@ -160,7 +160,7 @@ impl ReplicaRepair {
             let mut has_mended = false;
             for gap in found.gaps {
                 let damage = gap.damage();
-                match fill(log, gap, links).await {
+                match fill_gap(log, gap, links).await {
                     Ok(from) => {
                         has_mended = true;
                         self.metrics.mended_ranges.inc();
@@ -181,7 +181,7 @@ impl ReplicaRepair {
 }
 
 /// Fills a gap in the log with entries fetched from each peer in turn. Returns the peer that supplied the last entries.
-async fn fill(log: &Arc<Log>, mut gap: Gap, links: &[Arc<Link>]) -> Result<String, String> {
+async fn fill_gap(log: &Arc<Log>, mut gap: RepairableRange, links: &[Arc<Link>]) -> Result<String, String> {
     let mut refusals = Vec::new();
     for link in links {
         loop {
@@ -194,13 +194,13 @@ async fn fill(log: &Arc<Log>, mut gap: Gap, links: &[Arc<Link>]) -> Result<Strin
             };
             let (disk, log) = (log.disk(), Arc::clone(log));
             let work = move || {
-                let mended = log.mend(&mut gap, &lent);
+                let mended = log.repair_range(&mut gap, &lent);
                 (gap, mended)
             };
             let mended;
             (gap, mended) = on_disk(&disk, Lane::Read, work).await.map_err(|error| error.to_string())?;
             match mended {
-                Ok(true) | Err(MendError::Gone) => return Ok(format!("{link:?}")),
+                Ok(true) | Err(OnlineRepairError::Gone) => return Ok(format!("{link:?}")),
                 Ok(false) => {}
                 Err(why) => {
                     refusals.push(format!("{link:?}: {why}"));
@@ -213,15 +213,15 @@ async fn fill(log: &Arc<Log>, mut gap: Gap, links: &[Arc<Link>]) -> Result<Strin
 }
 
 /// The backoff state for repairing one log.
-pub(super) struct RetryState {
+pub(super) struct RepairBackoff {
     /// The current backoff. It is reset to `None` when a peer comes back online.
-    pause: Option<RetryPause>,
+    pause: Option<RetryBackoff>,
     logged: LoggedReason,
     /// The peers hosting this log that were reachable at the last check.
     pub(super) heard: BTreeSet<BrokerId>,
 }
 
-impl RetryState {
+impl RepairBackoff {
     pub(super) fn new() -> Self {
         Self { pause: None, logged: LoggedReason::default(), heard: BTreeSet::new() }
     }
@@ -238,10 +238,10 @@ impl RetryState {
 
     /// Records a failed repair and increases the backoff. The reason is logged only when it changes.
     pub(super) fn failed(&mut self, id: PartitionId, why: &str) {
-        if self.logged.is_news(why) {
+        if self.logged.should_log(why) {
             tracing::error!(partition = %id, why, "failed to repair a corrupt log; will retry");
         }
-        self.pause = Some(RetryPause::after(self.pause, AGAIN_AFTER..=AGAIN_AFTER_MAX, Instant::now()));
+        self.pause = Some(RetryBackoff::after(self.pause, REPAIR_BACKOFF_MIN..=REPAIR_BACKOFF_MAX, Instant::now()));
     }
 }
 
@@ -252,13 +252,13 @@ pub(crate) async fn run(
     replicas: Arc<ReplicaSet>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut again: BTreeMap<PartitionId, RetryState> = BTreeMap::new();
+    let mut again: BTreeMap<PartitionId, RepairBackoff> = BTreeMap::new();
     // Repair several logs concurrently, so that a slow copy of cleaned segments does not delay other partitions.
     let (mut due, mut under_way, mut mending) = (VecDeque::new(), BTreeSet::new(), FuturesUnordered::new());
     loop {
         let mut found = std::mem::take(&mut *repair.due.lock());
         for (id, again) in again.iter_mut().filter(|(id, _)| !under_way.contains(*id)) {
-            if again.is_due(repair.heard(*id)) {
+            if again.is_due(repair.reachable_peers(*id)) {
                 found.insert(*id);
             }
         }
@@ -267,15 +267,15 @@ pub(crate) async fn run(
         }
         due.extend(found);
 
-        while under_way.len() < AT_ONCE
+        while under_way.len() < MAX_CONCURRENT_REPAIRS
             && let Some(id) = due.iter().position(|id| !under_way.contains(id)).and_then(|at| due.remove(at))
         {
             let (repair, controller, replicas, is_first) = (&repair, &controller, &replicas, !again.contains_key(&id));
             under_way.insert(id);
-            mending.push(async move { (id, repair.mend_group(controller, replicas, id, is_first).await) });
+            mending.push(async move { (id, repair.repair_group(controller, replicas, id, is_first).await) });
         }
 
-        let rests = if again.is_empty() { AGAIN_AFTER_MAX } else { AGAIN_AFTER };
+        let rests = if again.is_empty() { REPAIR_BACKOFF_MAX } else { REPAIR_BACKOFF_MIN };
         tokio::select! {
             biased;
             () = stopped(&mut stop) => break,
@@ -283,7 +283,7 @@ pub(crate) async fn run(
                 under_way.remove(&id);
                 match mended {
                     Ok(()) => drop(again.remove(&id)),
-                    Err(why) => again.entry(id).or_insert_with(RetryState::new).failed(id, &why),
+                    Err(why) => again.entry(id).or_insert_with(RepairBackoff::new).failed(id, &why),
                 }
             }
             () = repair.wake.notified() => {}
@@ -297,7 +297,7 @@ pub(crate) async fn run(
 
 impl ReplicaRepair {
     /// Repairs the log of one Raft group. If the first attempt fails and this replica is the leader, transfers leadership to another replica.
-    async fn mend_group(
+    async fn repair_group(
         &self,
         controller: &ControllerHandle,
         replicas: &ReplicaSet,
@@ -311,12 +311,12 @@ impl ReplicaRepair {
             (None, _) => return Ok(()),
         };
 
-        let mut mended = self.mend(&log).await;
+        let mut mended = self.repair_log(&log).await;
         if let Some(replica) = &replica {
             if mended.is_err() {
-                cleaned_repair::copy_past_damage(&self.node, replica).await;
+                cleaned_repair::copy_past_corruption(&self.node, replica).await;
             }
-            mended = cleaned_repair::mend(&self.node, replica, &self.metrics).await.and(mended);
+            mended = cleaned_repair::repair_cleaned_segments(&self.node, replica, &self.metrics).await.and(mended);
         }
 
         if log.is_closed() {

@@ -10,27 +10,27 @@ use rand::Rng;
 
 use super::online_repair::ReplicaRepair;
 use super::state::Partitions;
-use super::wanted::Wanted;
+use super::wanted::AssignedPartition;
 use crate::broker::env::Env;
 use crate::broker::error::BrokerError;
 use crate::broker::identity::DataDir;
 use crate::broker::retry::LoggedReason;
 use crate::config::Config;
-use crate::controller::handle::{ControllerHandle, Wake};
+use crate::controller::handle::{ControllerHandle, ControllerObserver};
 use crate::flaws::Flaw;
 use crate::ids::{BrokerId, Incarnation, PartitionId, RaftIndex, ReplicaId};
 use crate::log::disk::{Disk, Lane, Open};
 use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, LogError, OpenAfter, Recovered};
-use crate::machine::Machine;
-use crate::machine::access::Change;
-use crate::machine::controller::brokers::FOUNDER;
+use crate::log::{Log, LogConfig, LogError, PreviousShutdown, LogRecoveryReport};
+use crate::machine::StateMachine;
+use crate::machine::access::AccessChange;
+use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
 use crate::machine::controller::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::machine::controller::{Controller, DirectoryId, Level, Record};
+use crate::machine::controller::{ClusterMetadata, DirectoryId, ClusterVersion, Record};
 use crate::machine::groups::{Limits as GroupLimits, Setup as GroupSetup};
-use crate::machine::partition::PartitionMachine;
+use crate::machine::partition::PartitionState;
 use crate::machine::topic_config::Durability;
-use crate::raft::applier::Snapshots;
+use crate::raft::applier::SnapshotSource;
 use crate::raft::blocking::on_disk;
 use crate::raft::transport::link::Link;
 use crate::raft::{Flusher, Group, GroupConfig, Node};
@@ -42,23 +42,23 @@ use crate::sync::Mutex;
 pub(crate) const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
 /// How many times the preferred leader of a new partition campaigns. Retries are needed because the other replicas may not be open yet.
-const FIRST_TRIES: u32 = 20;
+const FIRST_ELECTION_ATTEMPTS: u32 = 20;
 /// If more than this many partitions are opened together, their first elections are left to the failure detector, which rate-limits them.
-const FIRST_AT_ONCE: usize = 64;
+const MAX_IMMEDIATE_ELECTIONS: usize = 64;
 /// The delay before retrying a failed request to replace a replica that has lost records.
-const REPLACE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const REPLACE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay between attempts to repair the controller log.
-const MEND_AGAIN_AFTER: Duration = Duration::from_millis(500);
-const FIRST_AGAIN_AFTER: Duration = Duration::from_millis(50);
+const REPAIR_RETRY_DELAY: Duration = Duration::from_millis(500);
+const FIRST_ELECTION_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-struct Opened<M: Machine> {
+struct OpenedLog<M: StateMachine> {
     log: Arc<Log>,
     machine: Arc<Mutex<M, M::Lock>>,
-    recovered: Recovered,
+    recovered: LogRecoveryReport,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Unreadable {
+enum OpenLogError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error("restore the state machine: {0}")]
@@ -66,32 +66,32 @@ enum Unreadable {
 }
 
 /// Returns whether the error came from opening the file to sync, in which case no sync was attempted.
-fn could_not_begin(error: &io::Error) -> bool {
+fn failed_before_sync(error: &io::Error) -> bool {
     let of_no_handle = [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE].map(|errno| Some(errno.raw_os_error()));
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
         || of_no_handle.contains(&error.raw_os_error())
 }
 
 /// Recovers a log and restores the state machine from the latest checkpoint. Blocks on disk I/O.
-fn open_log<M: Machine>(
+fn open_log<M: StateMachine>(
     disk: Arc<dyn Disk>,
     journal: Arc<Journal>,
     id: PartitionId,
     config: LogConfig,
     clean: bool,
     fresh: impl FnOnce() -> M,
-) -> Result<Opened<M>, Unreadable> {
-    let (log, recovered) = Log::open(disk, journal, id, config, OpenAfter { clean })?;
-    report(id, &recovered);
+) -> Result<OpenedLog<M>, OpenLogError> {
+    let (log, recovered) = Log::open(disk, journal, id, config, PreviousShutdown { clean })?;
+    log_recovery(id, &recovered);
     let machine = match &recovered.checkpoint {
-        Some(checkpoint) => M::restore(&checkpoint.machine).map_err(|error| Unreadable::Machine(error.to_string()))?,
+        Some(checkpoint) => M::restore(&checkpoint.machine).map_err(|error| OpenLogError::Machine(error.to_string()))?,
         None => fresh(),
     };
-    Ok(Opened { log: Arc::new(log), machine: Arc::new(Mutex::new(machine)), recovered })
+    Ok(OpenedLog { log: Arc::new(log), machine: Arc::new(Mutex::new(machine)), recovered })
 }
 
 /// Truncates the log at the last flushed mark. This is a planted bug, used only by the simulation.
-fn cut_at_mark(disk: &dyn Disk, journal: &Journal, id: PartitionId) {
+fn truncate_at_flushed_mark(disk: &dyn Disk, journal: &Journal, id: PartitionId) {
     let Some(place) = journal.group(id).mark.map(|mark| mark.place) else { return };
     let path = format!("{}/{}.log", crate::log::directory(id), place.segment);
     if let Ok(file) = disk.open(&path, Open::Existing) {
@@ -100,7 +100,7 @@ fn cut_at_mark(disk: &dyn Disk, journal: &Journal, id: PartitionId) {
 }
 
 /// Logs the outcome of recovery, so that the operator learns about every truncated or corrupt byte.
-fn report(id: PartitionId, recovered: &Recovered) {
+fn log_recovery(id: PartitionId, recovered: &LogRecoveryReport) {
     if let Some(cut) = &recovered.cut {
         tracing::warn!(partition = %id, ?cut, "truncated an unsynced tail; the removed bytes are kept in a set-aside file");
     }
@@ -129,7 +129,7 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
     let (disk, for_log) = (Arc::clone(&env.disk), Arc::clone(journal));
     let log_config = LogConfig { segment_bytes: CONTROLLER_SEGMENT_BYTES, ..LogConfig::default() };
     let opened = on_disk(&env.disk, Lane::Read, move || {
-        open_log(disk, for_log, PartitionId::CONTROLLER, log_config, clean, Controller::default)
+        open_log(disk, for_log, PartitionId::CONTROLLER, log_config, clean, ClusterMetadata::default)
     })
     .await?
     .map_err(|error| BrokerError::Controller(error.to_string()))?;
@@ -140,16 +140,16 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
 
     replica_repair.watch(&opened.log);
     if !config.cluster.seeds.is_empty() && !opened.log.damage().is_empty() {
-        mend_controller(replica_repair, env, config, home, &opened).await;
+        repair_controller_log(replica_repair, env, config, home, &opened).await;
     }
 
-    let wake = Wake::new(Arc::clone(node));
+    let wake = ControllerObserver::new(Arc::clone(node));
     if let Some(checkpoint) = &opened.recovered.checkpoint {
         wake.restored(checkpoint.id.index);
     }
     let broker = config.broker.id;
     let me = ReplicaId { broker, incarnation: Incarnation(home.identity.controller_incarnation) };
-    let founders = if me.incarnation == FOUNDER { BTreeSet::from([me]) } else { BTreeSet::new() };
+    let founders = if me.incarnation == BOOTSTRAP_INCARNATION { BTreeSet::from([me]) } else { BTreeSet::new() };
     let group = Group::open(GroupConfig {
         me,
         initial_voters: founders,
@@ -162,7 +162,7 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
         machine: Arc::clone(&opened.machine) as _,
         checkpoint: opened.recovered.checkpoint,
         observer: Arc::clone(&wake) as _,
-        snapshots: Snapshots::Latest,
+        snapshots: SnapshotSource::Latest,
         seed,
     })
     .await?;
@@ -182,22 +182,22 @@ pub(crate) async fn controller(parts: ControllerParts<'_>) -> Result<ControllerH
     if has_others {
         return Ok(handle);
     }
-    found(&handle, home, config.security.has_super_user()).await?;
+    bootstrap_cluster(&handle, home, config.security.has_super_user()).await?;
     Ok(handle)
 }
 
 /// Bootstraps the cluster metadata, unless it already exists. If `is_closed` is set, ACLs are enforced from the first entry.
-async fn found(handle: &ControllerHandle, home: &DataDir, is_closed: bool) -> Result<(), BrokerError> {
+async fn bootstrap_cluster(handle: &ControllerHandle, home: &DataDir, is_closed: bool) -> Result<(), BrokerError> {
     let broker = BrokerId(home.identity.broker_id);
-    let found = |controller: &Controller| {
+    let found = |controller: &ClusterMetadata| {
         let identity = &home.identity;
         let directory = DirectoryId(identity.directory());
-        let mut records = controller.decide_found(&identity.cluster_id, broker, directory).unwrap_or_default();
+        let mut records = controller.decide_bootstrap(&identity.cluster_id, broker, directory).unwrap_or_default();
         // On the bootstrapping broker, the directory's format version equals the initial cluster version.
-        let level = Level(identity.format_version);
-        if !records.is_empty() && level > Level::FIRST {
+        let level = ClusterVersion(identity.format_version);
+        if !records.is_empty() && level > ClusterVersion::FIRST {
             records.push(Record::LevelRaised { level });
-            records.extend((is_closed && level >= Level::SECURITY).then_some(Record::Access(Change::Enforced(true))));
+            records.extend((is_closed && level >= ClusterVersion::SECURITY).then_some(Record::Access(AccessChange::Enforced(true))));
         }
         Ok::<_, Infallible>((records, ()))
     };
@@ -205,12 +205,12 @@ async fn found(handle: &ControllerHandle, home: &DataDir, is_closed: bool) -> Re
 }
 
 /// Repairs the controller log before its Raft group starts, fetching entries from the seeds and from the brokers listed in the last checkpoint. Retries until the log is intact.
-async fn mend_controller(
+async fn repair_controller_log(
     replica_repair: &ReplicaRepair,
     env: &Env,
     config: &Config,
     home: &DataDir,
-    opened: &Opened<Controller>,
+    opened: &OpenedLog<ClusterMetadata>,
 ) {
     let me = config.broker.id;
     let known: Vec<_> = {
@@ -228,9 +228,9 @@ async fn mend_controller(
 
     let mut logged = LoggedReason::default();
     while !links.is_empty() {
-        match replica_repair.mend_by(&opened.log, &links).await {
+        match replica_repair.repair_log_from(&opened.log, &links).await {
             Ok(()) => return,
-            Err(why) if logged.is_news(&why) => {
+            Err(why) if logged.should_log(&why) => {
                 tracing::error!(
                     why,
                     "the controller log is corrupt, and no other broker has supplied the missing entries; will retry. \
@@ -239,7 +239,7 @@ async fn mend_controller(
             }
             Err(_) => {}
         }
-        tokio::time::sleep(MEND_AGAIN_AFTER).await;
+        tokio::time::sleep(REPAIR_RETRY_DELAY).await;
     }
 }
 
@@ -258,7 +258,7 @@ pub(crate) fn group_setup(config: &Config, controller: &Arc<ControllerHandle>) -
     GroupSetup { limits, topics: Arc::clone(controller) as _ }
 }
 
-enum NotOpened {
+enum OpenPartitionError {
     /// The partition stays offline for the given reason.
     Offline(String),
     /// The log is missing records that the replica acknowledged, so the replica must not vote.
@@ -271,14 +271,14 @@ impl Partitions {
     /// Opens a partition and adds it to the replica set as online or offline. If the replica has lost acknowledged records that other replicas have, asks the controller to replace it instead.
     ///
     /// `count` is the number of partitions being opened together.
-    pub(crate) async fn open_partition(&self, id: PartitionId, wanted: Wanted, count: usize) {
+    pub(crate) async fn open_partition(&self, id: PartitionId, wanted: AssignedPartition, count: usize) {
         let replica = match self.try_open(id, &wanted).await {
             Ok(replica) => replica,
-            Err(NotOpened::LostRecords) if wanted.is_shared => {
+            Err(OpenPartitionError::LostRecords) if wanted.is_shared => {
                 self.replicas.remove(id);
-                return self.give_up_replica(id, &wanted).await;
+                return self.discard_replica(id, &wanted).await;
             }
-            Err(why) => return self.leave_offline(id, &wanted, why),
+            Err(why) => return self.mark_offline(id, &wanted, why),
         };
 
         if self.replicas.held(id).is_some() {
@@ -286,22 +286,22 @@ impl Partitions {
         }
         self.replicas.insert(id, HostedPartition::Online(Arc::clone(&replica)));
         // Repeat the leadership callback, because the replica may have been elected before it was added to the set.
-        self.node.tell_again(id);
-        if !replica.log().cleaned_damage().is_empty() && replica.log().mends_damage() {
-            self.replica_repair.add_due(id);
+        self.node.renotify_hook(id);
+        if !replica.log().cleaned_damage().is_empty() && replica.log().repairs_corruption() {
+            self.replica_repair.schedule_repair(id);
         }
 
         let is_new = replica.log().state().last.is_none_or(|last| last.index == RaftIndex(0));
-        if is_new && count > FIRST_AT_ONCE {
+        if is_new && count > MAX_IMMEDIATE_ELECTIONS {
             self.node.set_new(id, count);
         } else if is_new && wanted.founders.first() == Some(&wanted.me) {
-            self.stand_first(id, &replica);
+            self.start_first_election(id, &replica);
         }
     }
 
     /// Marks a partition as offline after it failed to open. Opening is retried if the log can be repaired, or if the replica was open earlier and terminated. In all other cases, the operator must intervene.
-    fn leave_offline(&self, id: PartitionId, wanted: &Wanted, why: NotOpened) {
-        if let NotOpened::Damaged(log, why) = why {
+    fn mark_offline(&self, id: PartitionId, wanted: &AssignedPartition, why: OpenPartitionError) {
+        if let OpenPartitionError::Damaged(log, why) = why {
             let reason = format!("its log is corrupt and is waiting for a repair from another replica: {why}");
             tracing::error!(topic = wanted.name, partition = %id, reason, "a partition is offline");
             self.replicas.insert(id, HostedPartition::Offline(reason.into()));
@@ -309,11 +309,11 @@ impl Partitions {
                 !wanted.damage.is_empty(),
                 log.cleaned().end.0 > 0 || self.controller.read(|controller| controller.has_coordinators(&wanted.name)),
             );
-            return self.open_when_mended(log, wanted.me, (has_met, is_state));
+            return self.reopen_after_repair(log, wanted.me, (has_met, is_state));
         }
 
         let (reason, is_tried_again) = match why {
-            NotOpened::Offline(reason) => (reason, self.ended.has(id)),
+            OpenPartitionError::Offline(reason) => (reason, self.ended.has(id)),
             _ => {
                 let lost = "its log ends before its durable checkpoint: acknowledged records were lost";
                 (format!("{lost}; run `ottla repair`"), false)
@@ -326,7 +326,7 @@ impl Partitions {
         );
         self.replicas.insert(id, HostedPartition::Offline(reason.into()));
         if is_tried_again {
-            self.open_again(id, Vec::new());
+            self.schedule_reopen(id, Vec::new());
         }
     }
 
@@ -337,23 +337,23 @@ impl Partitions {
     }
 
     /// Starts an election immediately, without waiting for the failure detector. Called on the preferred leader of a new partition.
-    fn stand_first(&self, id: PartitionId, replica: &Arc<Replica>) {
+    fn start_first_election(&self, id: PartitionId, replica: &Arc<Replica>) {
         let (node, replica) = (Arc::clone(&self.node), Arc::downgrade(replica));
         self.tasks.spawn(async move {
-            for _ in 0..FIRST_TRIES {
+            for _ in 0..FIRST_ELECTION_ATTEMPTS {
                 let Some(replica) = replica.upgrade().filter(|_| node.leader(id).is_none()) else { return };
                 replica.group().elect().await;
                 drop(replica);
-                tokio::time::sleep(FIRST_AGAIN_AFTER).await;
+                tokio::time::sleep(FIRST_ELECTION_RETRY_DELAY).await;
             }
         });
     }
 
     /// Asks the controller to replace a replica that has lost acknowledged records, then deletes the replica's files.
-    async fn give_up_replica(&self, id: PartitionId, wanted: &Wanted) {
+    async fn discard_replica(&self, id: PartitionId, wanted: &AssignedPartition) {
         let forgotten = [(id, wanted.me)];
         let replace =
-            |controller: &Controller| Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()));
+            |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_replace_replicas(&forgotten), ()));
         if let Err(error) = self.controller.change(replace).await {
             tracing::error!(
                 topic = wanted.name, partition = %id, %error,
@@ -361,8 +361,8 @@ impl Partitions {
             );
             let controller = Arc::clone(&self.controller);
             self.tasks.spawn(async move {
-                tokio::time::sleep(REPLACE_AGAIN_AFTER).await;
-                controller.look_again(id);
+                tokio::time::sleep(REPLACE_RETRY_DELAY).await;
+                controller.request_reconcile(id);
             });
             return;
         }
@@ -395,7 +395,7 @@ impl Partitions {
     }
 
     /// Starts the group coordinator or transaction coordinator for a partition of an internal topic.
-    pub(crate) fn coordinate(&self, replica: &Arc<Replica>) {
+    pub(crate) fn start_coordinator(&self, replica: &Arc<Replica>) {
         match self.controller.topic_name(replica.id().topic).as_deref() {
             Some(OFFSETS_TOPIC) => {
                 let (clock, disk) = (Arc::clone(&self.clock), Arc::clone(&self.disk));
@@ -408,17 +408,17 @@ impl Partitions {
     }
 
     /// Converts an error from opening a log into the reason why the partition stays offline. A failed sync terminates the whole broker, because other partitions share the same parent directories, whose entries may no longer be durable.
-    fn unreadable(&self, id: PartitionId, error: &Unreadable) -> NotOpened {
-        if let Unreadable::Log(LogError::Sync(cause)) = error
-            && !could_not_begin(cause)
+    fn handle_open_error(&self, id: PartitionId, error: &OpenLogError) -> OpenPartitionError {
+        if let OpenLogError::Log(LogError::Sync(cause)) = error
+            && !failed_before_sync(cause)
         {
             self.flusher.die(format!("open partition {id}: {error}"));
         }
-        NotOpened::Offline(error.to_string())
+        OpenPartitionError::Offline(error.to_string())
     }
 
     /// Closes any previously opened log of the partition, so that its files can be reopened or deleted.
-    pub(crate) async fn let_go(&self, id: PartitionId) {
+    pub(crate) async fn release_log(&self, id: PartitionId) {
         if let Some(log) = self.node.groups().log(id) {
             close_log(&log).await;
         }
@@ -429,47 +429,47 @@ impl Partitions {
         }
     }
 
-    async fn try_open(&self, id: PartitionId, wanted: &Wanted) -> Result<Arc<Replica>, NotOpened> {
-        self.let_go(id).await;
+    async fn try_open(&self, id: PartitionId, wanted: &AssignedPartition) -> Result<Arc<Replica>, OpenPartitionError> {
+        self.release_log(id).await;
         if self.flusher.is_dead() {
             // Do not reopen the log: the WAL may still contain records from when it was last open.
-            return Err(NotOpened::Offline("a sync has failed".to_owned()));
+            return Err(OpenPartitionError::Offline("a sync has failed".to_owned()));
         }
 
         let clean = self.left_clean.lock().remove(&id);
         let (disk, journal) = (Arc::clone(&self.disk), Arc::clone(&self.journal));
         let config = log_config(&wanted.config);
         let coordinates = self.controller.read(|controller| controller.has_coordinators(&wanted.name));
-        let fresh = if coordinates { PartitionMachine::coordinator } else { PartitionMachine::default };
+        let fresh = if coordinates { PartitionState::coordinator } else { PartitionState::default };
         let reuses = !clean && self.node.flaws().has(Flaw::OffsetsReused);
         let damage = wanted.damage.clone();
         let work = move || {
             if reuses {
-                cut_at_mark(disk.as_ref(), &journal, id);
+                truncate_at_flushed_mark(disk.as_ref(), &journal, id);
             }
             let opened = open_log(disk, journal, id, config, clean, fresh)?;
             opened.log.recheck(&damage)?;
             Ok(opened)
         };
         let opened = on_disk(&self.disk, Lane::Read, work).await;
-        let opened = opened.map_err(|error| NotOpened::Offline(error.to_string()))?;
-        let opened = opened.map_err(|error| self.unreadable(id, &error))?;
+        let opened = opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))?;
+        let opened = opened.map_err(|error| self.handle_open_error(id, &error))?;
 
         if opened.recovered.forgotten && !self.node.flaws().has(Flaw::ForgottenVotes) {
-            return Err(NotOpened::LostRecords);
+            return Err(OpenPartitionError::LostRecords);
         }
         if self.node.flaws().has(Flaw::AbortsLostInCheckpoint) {
             opened.machine.lock().forget_aborted();
         }
 
         self.replica_repair.watch(&opened.log);
-        if opened.log.mends_damage() && !opened.log.damage().is_empty() {
+        if opened.log.repairs_corruption() && !opened.log.damage().is_empty() {
             // The corrupt entries may contain membership changes or commands, so the replica must not join its Raft group until they are repaired. Ranges that were already known to be unrepairable are not fetched again here, because that would delay opening other partitions.
             let mended = match wanted.damage.is_empty() {
-                true => self.replica_repair.mend(&opened.log).await,
+                true => self.replica_repair.repair_log(&opened.log).await,
                 false => Err("no replica has supplied the missing entries".to_owned()),
             };
-            mended.map_err(|why| NotOpened::Damaged(Arc::clone(&opened.log), why))?;
+            mended.map_err(|why| OpenPartitionError::Damaged(Arc::clone(&opened.log), why))?;
         }
 
         // Page-cache durability applies only once the topic is listed in the `page-cache-topics` file. Until then, writes are synced.
@@ -487,12 +487,12 @@ impl Partitions {
             machine: Arc::clone(&opened.machine) as _,
             checkpoint: opened.recovered.checkpoint,
             observer: Arc::clone(&published) as _,
-            snapshots: Snapshots::AtLogStart,
+            snapshots: SnapshotSource::AtLogStart,
             seed: self.random.lock().random(),
         };
         let config = Arc::clone(&wanted.config);
         let opened = Replica::open(group, opened.machine, config, published, |task| self.tasks.spawn(task)).await;
-        opened.map_err(|error| NotOpened::Offline(error.to_string()))
+        opened.map_err(|error| OpenPartitionError::Offline(error.to_string()))
     }
 }
 
@@ -506,11 +506,11 @@ mod tests {
         for errno in
             [rustix::io::Errno::MFILE, rustix::io::Errno::NFILE, rustix::io::Errno::NOENT, rustix::io::Errno::ACCESS]
         {
-            assert!(could_not_begin(&of_errno(errno)), "{errno}");
+            assert!(failed_before_sync(&of_errno(errno)), "{errno}");
         }
         for errno in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC, rustix::io::Errno::DQUOT] {
-            assert!(!could_not_begin(&of_errno(errno)), "{errno}");
+            assert!(!failed_before_sync(&of_errno(errno)), "{errno}");
         }
-        assert!(!could_not_begin(&io::Error::other("an earlier sync of this disk has failed")));
+        assert!(!failed_before_sync(&io::Error::other("an earlier sync of this disk has failed")));
     }
 }

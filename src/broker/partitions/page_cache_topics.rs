@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use super::wanted::Wanted;
+use super::wanted::AssignedPartition;
 use crate::broker::identity::{self, IdentityError};
 use crate::ids::{PartitionId, TopicId};
 use crate::log::disk::{Disk, Lane, Open};
@@ -17,11 +17,11 @@ const FILE: &str = "page-cache-topics";
 /// The `page-cache-topics` file in the data directory, with an in-memory copy of its contents.
 pub(crate) struct PageCacheTopics {
     disk: Arc<dyn Disk>,
-    pub(super) noted: Mutex<Noted>,
+    pub(super) noted: Mutex<ListedTopics>,
 }
 
 #[derive(Default)]
-pub(super) struct Noted {
+pub(super) struct ListedTopics {
     pub(super) topics: BTreeSet<TopicId>,
     /// The topics that are back on `fsync` durability but are still listed in the file.
     pub(super) leaving: BTreeSet<TopicId>,
@@ -48,7 +48,7 @@ impl PageCacheTopics {
             tracing::error!(file = FILE, "a file in the data directory is corrupt; falling back to the current topic configs");
             BTreeSet::new()
         });
-        Ok(Self { disk, noted: Mutex::new(Noted { topics, leaving: BTreeSet::new() }) })
+        Ok(Self { disk, noted: Mutex::new(ListedTopics { topics, leaving: BTreeSet::new() }) })
     }
 
     /// Returns whether acknowledged records of a topic may be unsynced on this broker.
@@ -75,8 +75,8 @@ impl PageCacheTopics {
     }
 
     /// Adds the topics with page-cache durability to the file, before any of their records are acknowledged. If the write fails, switches those topics to `fsync` in `wanted`.
-    pub(crate) async fn note(self: &Arc<Self>, wanted: &mut BTreeMap<PartitionId, Wanted>) {
-        let is_new = |(id, wanted): &(&PartitionId, &Wanted)| {
+    pub(crate) async fn add_topics(self: &Arc<Self>, wanted: &mut BTreeMap<PartitionId, AssignedPartition>) {
+        let is_new = |(id, wanted): &(&PartitionId, &AssignedPartition)| {
             wanted.config.durability == Durability::PageCache && !self.has(id.topic)
         };
         let new: BTreeSet<TopicId> = wanted.iter().filter(is_new).map(|(id, _)| id.topic).collect();

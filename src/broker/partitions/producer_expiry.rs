@@ -5,23 +5,23 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::broker::retry::STEP_PATIENCE;
+use crate::broker::retry::STEP_TIMEOUT;
 use crate::ids::{Offset, PartitionId, ProducerId, Term};
 use crate::machine::partition::EXPIRED_MAX;
-use crate::machine::producer_state::{Expired, ExpiryWatch};
+use crate::machine::producer_state::{ExpiredProducer, IdleProducerTracker};
 use crate::replica::ReplicaSet;
 
 /// The number of checks per idle timeout. With 10, a producer expires at most 10% late.
-const LOOKS: u32 = 10;
+const CHECKS_PER_TIMEOUT: u32 = 10;
 /// The maximum interval between checks. Matches Kafka's `producer.id.expiration.check.interval.ms`.
-const LOOK_PERIOD_MAX: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// Tracks how long each producer has been idle.
 #[derive(Debug)]
 pub(crate) struct IdleProducers {
     idle: Duration,
     next: Duration,
-    watches: BTreeMap<PartitionId, (Term, ExpiryWatch)>,
+    watches: BTreeMap<PartitionId, (Term, IdleProducerTracker)>,
 }
 
 impl IdleProducers {
@@ -31,24 +31,24 @@ impl IdleProducers {
     }
 
     /// Expires idle producers in every partition that this broker leads, if a check is due. `now` must be monotonic.
-    pub(crate) async fn look(&mut self, replicas: &ReplicaSet, now: Duration) {
+    pub(crate) async fn expire_if_due(&mut self, replicas: &ReplicaSet, now: Duration) {
         if now < self.next {
             return;
         }
-        self.next = now + (self.idle / LOOKS).min(LOOK_PERIOD_MAX);
+        self.next = now + (self.idle / CHECKS_PER_TIMEOUT).min(CHECK_INTERVAL_MAX);
 
         let mut before = std::mem::take(&mut self.watches);
         for replica in replicas.open() {
             // Work on a copy of the producer list, so that the comparison does not block the leader.
             let (Some(term), producers) = (replica.term(), replica.last_batches()) else { continue };
             let watch = before.remove(&replica.id());
-            let expired = self.find(replica.id(), term, watch, producers, now);
+            let expired = self.find_expired(replica.id(), term, watch, producers, now);
             if expired.is_empty() {
                 continue;
             }
 
             let count = expired.len();
-            let Ok(outcome) = tokio::time::timeout(STEP_PATIENCE, replica.expire_producers(expired)).await else {
+            let Ok(outcome) = tokio::time::timeout(STEP_TIMEOUT, replica.expire_producers(expired)).await else {
                 tracing::warn!(partition = %replica.id(), "timed out expiring idle producers; will retry");
                 continue;
             };
@@ -62,19 +62,19 @@ impl IdleProducers {
     }
 
     /// Returns the producers whose idle timeout has passed. A new term resets the timeout of every producer.
-    fn find(
+    fn find_expired(
         &mut self,
         id: PartitionId,
         term: Term,
-        watch: Option<(Term, ExpiryWatch)>,
+        watch: Option<(Term, IdleProducerTracker)>,
         producers: Vec<(ProducerId, Offset)>,
         now: Duration,
-    ) -> Vec<Expired> {
+    ) -> Vec<ExpiredProducer> {
         if producers.is_empty() {
             return Vec::new();
         }
         let mut watch = watch.filter(|(watched, _)| *watched == term).map(|(_, watch)| watch).unwrap_or_default();
-        let expired = watch.look(producers, now, self.idle, EXPIRED_MAX);
+        let expired = watch.find_idle(producers, now, self.idle, EXPIRED_MAX);
         self.watches.insert(id, (term, watch));
         expired
     }
@@ -92,7 +92,7 @@ mod tests {
         let mut idle = IdleProducers::new(hour);
         let mut look = |term, now: u32, last| {
             let watch = idle.watches.remove(&id);
-            let found = idle.find(id, Term(term), watch, vec![(ProducerId(5), Offset(last))], hour * now);
+            let found = idle.find_expired(id, Term(term), watch, vec![(ProducerId(5), Offset(last))], hour * now);
             found.len()
         };
         assert_eq!((look(1, 0, 7), look(1, 1, 7)), (0, 1), "idle for an hour");
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!((look(2, 4, 9), look(2, 5, 9)), (0, 1), "a write resets the timeout");
         assert_eq!(look(2, 6, 9), 1, "expiry is proposed again until the producer is removed");
         let watch = idle.watches.remove(&id);
-        assert!(idle.find(id, Term(2), watch, Vec::new(), hour * 7).is_empty());
+        assert!(idle.find_expired(id, Term(2), watch, Vec::new(), hour * 7).is_empty());
         assert!(idle.watches.is_empty(), "no state is kept for a partition without producers");
     }
 }

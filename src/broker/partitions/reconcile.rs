@@ -11,15 +11,15 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::state::Partitions;
-use super::wanted::Wanted;
-use crate::broker::retry::RetryPause;
+use super::wanted::AssignedPartition;
+use crate::broker::retry::RetryBackoff;
 use crate::broker::tasks::stopped;
 use crate::ids::{PartitionId, PartitionIndex, RaftIndex, ReplicaId, TopicId};
 use crate::log::TOPICS;
 use crate::log::disk::{Disk, Lane};
 use crate::log::journal::Journal;
 use crate::machine::controller::names::is_internal;
-use crate::machine::controller::{Controller, Scope};
+use crate::machine::controller::{ClusterMetadata, PartitionScope};
 use crate::machine::topic_config::Durability;
 use crate::raft::blocking::on_disk;
 use crate::replica::set::HostedPartition;
@@ -28,11 +28,11 @@ use crate::replica::set::HostedPartition;
 const OPENING_MAX: usize = 64;
 
 /// The initial backoff before a failed file deletion is retried.
-const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
-const REMOVE_AGAIN_AFTER_MAX: Duration = Duration::from_secs(300);
+const REMOVE_BACKOFF_MIN: Duration = Duration::from_secs(1);
+const REMOVE_BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// The reconciler's progress in applying the cluster metadata to this broker.
-pub(crate) struct Reconciled {
+pub(crate) struct ReconcilerState {
     /// The last metadata version reconciled, or `None` before the first run.
     seen: Option<RaftIndex>,
     /// The deleted topics whose files have not been removed yet.
@@ -40,14 +40,14 @@ pub(crate) struct Reconciled {
     /// Whether topics were added to `left` since the last removal began.
     has_more_left: bool,
     /// The backoff before file deletion is retried, or `None` if no deletion has failed.
-    again: Option<RetryPause>,
+    again: Option<RetryBackoff>,
     /// The replica id of each partition that has exactly one replica.
     only_replicas: BTreeMap<PartitionId, ReplicaId>,
     /// Publishes the reason why this broker must shut down: it was removed from the cluster, or its id is registered with a different data directory.
     expelled: watch::Sender<Option<String>>,
 }
 
-impl Reconciled {
+impl ReconcilerState {
     /// Creates the initial reconciler state. If the cluster removes or replaces this broker, the reason is sent to `expelled`.
     pub(crate) fn new(expelled: watch::Sender<Option<String>>) -> Self {
         Self {
@@ -61,14 +61,14 @@ impl Reconciled {
     }
 
     /// Schedules a retry unless all files were removed.
-    fn removed(&mut self, all: bool) {
+    fn record_removal(&mut self, all: bool) {
         if !all && self.again.is_none() {
-            self.pause();
+            self.back_off();
         }
     }
 
     /// Waits until the next file deletion retry is due. Never completes if no retry is pending.
-    async fn is_due(&self) {
+    async fn wait_for_retry(&self) {
         match self.again {
             Some(pause) => tokio::time::sleep_until(pause.until).await,
             None => std::future::pending().await,
@@ -76,24 +76,24 @@ impl Reconciled {
     }
 
     /// Records the outcome of an attempt to delete all leftover files, and resets or increases the backoff.
-    fn tried(&mut self, all: bool) {
+    fn record_retry(&mut self, all: bool) {
         if all {
             self.again = None;
         } else {
-            self.pause();
+            self.back_off();
         }
     }
 
-    fn pause(&mut self) {
-        let limits = REMOVE_AGAIN_AFTER..=REMOVE_AGAIN_AFTER_MAX;
-        self.again = Some(RetryPause::after(self.again, limits, Instant::now()));
+    fn back_off(&mut self) {
+        let limits = REMOVE_BACKOFF_MIN..=REMOVE_BACKOFF_MAX;
+        self.again = Some(RetryBackoff::after(self.again, limits, Instant::now()));
     }
 }
 
 /// Reconciles after every change to the cluster metadata, until `stop` becomes true.
-pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: Reconciled, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: ReconcilerState, mut stop: watch::Receiver<bool>) {
     // Finish any deletions that a crash interrupted in the previous run.
-    reconciled.tried(partitions.remove_deleted().await);
+    reconciled.record_retry(partitions.remove_deleted().await);
 
     // Delete topic files concurrently with reconciliation, so that deleting a large topic does not delay creating others. This is safe because topic ids are never reused.
     let (mut removal, partitions) = (FuturesUnordered::new(), &*partitions);
@@ -107,40 +107,40 @@ pub(crate) async fn run(partitions: Arc<Partitions>, mut reconciled: Reconciled,
             () = stopped(&mut stop) => return,
             Some((all, left)) = removal.next() => {
                 reconciled.left.extend(left);
-                reconciled.removed(all);
+                reconciled.record_removal(all);
             }
             () = partitions.controller.changed() => reconcile(partitions, &mut reconciled).await,
-            () = reconciled.is_due() => reconciled.tried(partitions.remove_deleted().await),
+            () = reconciled.wait_for_retry() => reconciled.record_retry(partitions.remove_deleted().await),
         }
     }
 }
 
 /// Reconciles the partitions whose metadata has changed since the last call. The first call reconciles all partitions.
-pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconciled) {
-    let again = partitions.controller.take_again();
+pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut ReconcilerState) {
+    let again = partitions.controller.take_reconcile_requests();
     let (version, touched) = partitions
         .controller
         .read(|controller| (controller.version(), controller.partitions_changed_since(reconciled.seen)));
     let mut scope = touched.and(again);
-    if let Some(why) = partitions.expulsion() {
+    if let Some(why) = partitions.removal_reason() {
         tracing::error!(why, "this broker no longer serves any partitions");
         reconciled.expelled.send_replace(Some(why));
-        scope = Scope::all();
+        scope = PartitionScope::all();
     }
 
-    partitions.forget_deleted(&scope);
-    partitions.forget_replaced(&scope, &mut reconciled.only_replicas);
-    let mut wanted = partitions.wanted(&scope);
+    partitions.clear_deleted_leaders(&scope);
+    partitions.clear_replaced_leaders(&scope, &mut reconciled.only_replicas);
+    let mut wanted = partitions.assigned_partitions(&scope);
     let gone: Vec<PartitionId> =
         partitions.replicas.ids_in(&scope).into_iter().filter(|id| !wanted.contains_key(id)).collect();
     partitions.metrics.compared(wanted.len() + gone.len());
     let has_dropped = !gone.is_empty();
     let dropped = futures::stream::iter(gone).map(|id| partitions.drop_partition(id)).buffer_unordered(OPENING_MAX);
-    reconciled.removed(dropped.fold(true, |all, removed| std::future::ready(all && removed)).await);
+    reconciled.record_removal(dropped.fold(true, |all, removed| std::future::ready(all && removed)).await);
 
-    partitions.page_cache_topics.note(&mut wanted).await;
-    partitions.hold(wanted).await;
-    partitions.forget_page_cache(&scope).await;
+    partitions.page_cache_topics.add_topics(&mut wanted).await;
+    partitions.open_assigned(wanted).await;
+    partitions.prune_page_cache_topics(&scope).await;
     partitions.count_partitions();
     partitions.controller.served();
 
@@ -148,14 +148,14 @@ pub(crate) async fn reconcile(partitions: &Partitions, reconciled: &mut Reconcil
         reconciled.left.extend(scope.topics());
         reconciled.has_more_left = !reconciled.left.is_empty();
     } else if has_dropped {
-        reconciled.removed(partitions.remove_deleted().await);
+        reconciled.record_removal(partitions.remove_deleted().await);
     }
     reconciled.seen = Some(version);
 }
 
 impl Partitions {
     /// Opens the assigned partitions that are not open yet, and updates the configs of the open ones.
-    async fn hold(&self, wanted: BTreeMap<PartitionId, Wanted>) {
+    async fn open_assigned(&self, wanted: BTreeMap<PartitionId, AssignedPartition>) {
         let mut new = Vec::new();
         for (id, mut wanted) in wanted {
             match self.replicas.held(id) {
@@ -185,8 +185,8 @@ impl Partitions {
     }
 
     /// Returns the partitions in `scope` that are assigned to this broker.
-    pub(crate) fn wanted(&self, scope: &Scope) -> BTreeMap<PartitionId, Wanted> {
-        if self.expulsion().is_some() {
+    pub(crate) fn assigned_partitions(&self, scope: &PartitionScope) -> BTreeMap<PartitionId, AssignedPartition> {
+        if self.removal_reason().is_some() {
             return BTreeMap::new();
         }
         self.controller.read(|controller| {
@@ -202,7 +202,7 @@ impl Partitions {
                     let id = PartitionId { topic: topic.id, partition: PartitionIndex(partition) };
                     // A replica that is being removed stays assigned until it has left its Raft group.
                     let removing =
-                        controller.pending_move(id).map(|moving| moving.removing.as_slice()).unwrap_or_default();
+                        controller.pending_reassignment(id).map(|moving| moving.removing.as_slice()).unwrap_or_default();
                     let mut all = replicas.iter().chain(removing);
                     if let Some(me) = all.find(|replica| replica.broker == self.node.me()) {
                         let (name, config) = (topic.name.clone(), Arc::clone(&config));
@@ -211,7 +211,7 @@ impl Partitions {
                         // Only brokers that already have the partition's data can be used to rebuild this replica.
                         let is_shared = controller.holders(id).iter().any(|holder| *holder != self.node.me());
                         let damage = Vec::new();
-                        wanted.insert(id, Wanted { name, me: *me, founders, order, is_shared, config, damage });
+                        wanted.insert(id, AssignedPartition { name, me: *me, founders, order, is_shared, config, damage });
                     }
                 }
             }
@@ -220,8 +220,8 @@ impl Partitions {
     }
 
     /// Clears the cached leaders of deleted partitions.
-    pub(crate) fn forget_deleted(&self, scope: &Scope) {
-        let mut deleted = self.node.ever_led(scope);
+    pub(crate) fn clear_deleted_leaders(&self, scope: &PartitionScope) {
+        let mut deleted = self.node.groups_with_seen_leader(scope);
         // Never hold the node lock and the controller lock together, because other threads acquire them in either order.
         self.controller.read(|controller| {
             deleted.retain(|id| *id != PartitionId::CONTROLLER && controller.replicas(*id).is_none());
@@ -230,7 +230,7 @@ impl Partitions {
     }
 
     /// Clears the cached leaders of partitions whose only replica was replaced, because their Raft groups restart from the first term. `known` holds the previous replica of each single-replica partition, and is updated.
-    fn forget_replaced(&self, scope: &Scope, known: &mut BTreeMap<PartitionId, ReplicaId>) {
+    fn clear_replaced_leaders(&self, scope: &PartitionScope, known: &mut BTreeMap<PartitionId, ReplicaId>) {
         let present: BTreeMap<PartitionId, ReplicaId> = self.controller.read(|controller| {
             let all = controller.partitions_in(scope).flat_map(|(topic, first, partitions)| {
                 let id = |at| PartitionId { topic: topic.id, partition: PartitionIndex(at) };
@@ -246,7 +246,7 @@ impl Partitions {
     }
 
     /// Returns the reason if this broker has been removed from the cluster or replaced.
-    fn expulsion(&self) -> Option<String> {
+    fn removal_reason(&self) -> Option<String> {
         let known = self.controller.read(|controller| controller.broker(self.node.me()).map(|broker| broker.directory));
         match known {
             Some(known) if known == self.directory => None,
@@ -258,12 +258,12 @@ impl Partitions {
     /// Closes a partition that is no longer assigned to this broker, because its topic was deleted or it was reassigned. Returns `false` if deleting its files failed.
     async fn drop_partition(&self, id: PartitionId) -> bool {
         self.close_partition(id).await;
-        if self.expulsion().is_some() {
+        if self.removal_reason().is_some() {
             return true;
         }
 
         // Release the log, because its files are about to be deleted, either here or with the rest of the topic.
-        self.let_go(id).await;
+        self.release_log(id).await;
         if self.controller.has_partition(id) {
             tracing::info!(partition = %id, "the replica was reassigned to another broker; deleting its files");
             // Only reassigned replicas are deleted here. The files of a deleted topic are removed later, all at once.
@@ -276,7 +276,7 @@ impl Partitions {
 
     async fn close_partition(&self, id: PartitionId) {
         self.stop_coordinator(id);
-        self.ended.forget(id);
+        self.ended.remove(id);
         if let Some(HostedPartition::Online(replica)) = self.replicas.remove(id) {
             replica.close().await;
         }
@@ -285,14 +285,14 @@ impl Partitions {
     /// Deletes the files of the deleted topics in `topics`. On return, `topics` contains only the deleted topics that still have local files. Returns whether every deletion succeeded.
     async fn remove_topics(&self, topics: &mut BTreeSet<TopicId>) -> bool {
         // The controller's log is never removed.
-        let is_deleted = |controller: &Controller, topic: TopicId| {
+        let is_deleted = |controller: &ClusterMetadata, topic: TopicId| {
             topic != TopicId::CONTROLLER && controller.topic_by_id(topic).is_none()
         };
         self.controller.read(|controller| topics.retain(|topic| is_deleted(controller, *topic)));
         // Skip topics that were deleted since the last reconciliation. Their files are removed once their replicas are closed.
-        let is_closed = |topic: &TopicId| self.replicas.ids_in(&Scope::topic(*topic)).is_empty();
+        let is_closed = |topic: &TopicId| self.replicas.ids_in(&PartitionScope::topic(*topic)).is_empty();
         let over: Vec<TopicId> = topics.iter().copied().filter(is_closed).collect();
-        if over.is_empty() || self.expulsion().is_some() {
+        if over.is_empty() || self.removal_reason().is_some() {
             return true;
         }
 
@@ -319,13 +319,13 @@ impl Partitions {
     ///
     /// These files cannot belong to a live partition: topic ids are never reused, and an assignment is committed before the replica's first file is created.
     async fn remove_deleted(&self) -> bool {
-        if self.expulsion().is_some() {
+        if self.removal_reason().is_some() {
             return true;
         }
 
         let mut known: BTreeSet<TopicId> =
             self.controller.read(|controller| controller.topics().map(|topic| topic.id).collect());
-        let mut held: BTreeSet<PartitionId> = self.wanted(&Scope::all()).into_keys().collect();
+        let mut held: BTreeSet<PartitionId> = self.assigned_partitions(&PartitionScope::all()).into_keys().collect();
         // Keep the files of replicas that are still open, even if their topic was just deleted. They are removed once the replicas are closed.
         held.extend(self.replicas.all().into_iter().map(|(id, _)| id));
         known.extend(held.iter().map(|id| id.topic));

@@ -8,22 +8,22 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::online_repair::{AGAIN_AFTER, RetryState};
+use super::online_repair::{REPAIR_BACKOFF_MIN, RepairBackoff};
 use super::state::Partitions;
 use crate::controller::handle::ControllerHandle;
 use crate::ids::{PartitionId, ReplicaId};
 use crate::log::disk::Lane;
 use crate::log::journal::Journal;
-use crate::log::{Damage, Log};
-use crate::machine::controller::Controller;
+use crate::log::{CorruptRange, Log};
+use crate::machine::controller::ClusterMetadata;
 use crate::raft::blocking::on_disk;
 use crate::replica::Replica;
 
 impl Partitions {
     /// Marks partitions as offline if their local Raft core has terminated, so that operators and other brokers can see the failure. If the controller's core has terminated, the broker exits.
-    pub(crate) async fn name_ended(&self, stop: &watch::Receiver<bool>) {
+    pub(crate) async fn mark_terminated_offline(&self, stop: &watch::Receiver<bool>) {
         let has_ended = |replica: &Arc<Replica>| !replica.group().is_alive();
-        let awake = self.replicas.open_where(|replica| !replica.group().is_resting());
+        let awake = self.replicas.open_where(|replica| !replica.group().is_hibernating());
         let ended: Vec<Arc<Replica>> = awake.into_iter().filter(has_ended).collect();
         let is_controller_whole = self.controller.is_alive();
         // During shutdown, all cores are expected to terminate.
@@ -41,7 +41,7 @@ impl Partitions {
                 tracing::error!(partition = %replica.id(), %reason, "a partition is offline");
                 self.stop_coordinator(replica.id());
                 replica.close().await;
-                self.open_again(replica.id(), replica.log().damage());
+                self.schedule_reopen(replica.id(), replica.log().damage());
             }
         }
         if !ended.is_empty() {
@@ -50,13 +50,13 @@ impl Partitions {
     }
 
     /// Schedules a partition to be reopened after its backoff.
-    pub(crate) fn open_again(&self, id: PartitionId, damage: Vec<Damage>) {
-        let after = self.ended.pause(id, Instant::now());
+    pub(crate) fn schedule_reopen(&self, id: PartitionId, damage: Vec<CorruptRange>) {
+        let after = self.ended.next_backoff(id, Instant::now());
         let (ended, controller) = (Arc::clone(&self.ended), Arc::clone(&self.controller));
         self.tasks.spawn(async move {
             tokio::time::sleep(after).await;
             if ended.has(id) {
-                ended.open(&controller, id, damage);
+                ended.request_reopen(&controller, id, damage);
             }
         });
     }
@@ -67,26 +67,26 @@ impl Partitions {
     ///
     /// - `has_met`: the replica was open before. It is reopened even if no other replica has the missing entries.
     /// - `is_state`: only the latest state of the log matters, so the other replicas may have purged the missing entries. Once another replica is the leader, this replica is discarded and rebuilt from that state.
-    pub(crate) fn open_when_mended(&self, log: Arc<Log>, me: ReplicaId, (has_met, is_state): (bool, bool)) {
+    pub(crate) fn reopen_after_repair(&self, log: Arc<Log>, me: ReplicaId, (has_met, is_state): (bool, bool)) {
         let (replica_repair, controller, node) =
             (Arc::clone(&self.replica_repair), Arc::clone(&self.controller), Arc::clone(&self.node));
         let (ended, journal) = (Arc::clone(&self.ended), Arc::clone(&self.journal));
         self.tasks.spawn(async move {
-            let (id, mut again) = (log.id(), RetryState::new());
+            let (id, mut again) = (log.id(), RepairBackoff::new());
             loop {
-                tokio::time::sleep(AGAIN_AFTER).await;
-                if !again.is_due(replica_repair.heard(id)) {
+                tokio::time::sleep(REPAIR_BACKOFF_MIN).await;
+                if !again.is_due(replica_repair.reachable_peers(id)) {
                     continue;
                 }
 
                 let are_all_heard = replica_repair.peers(id).len() == again.heard.len();
-                let mended = replica_repair.mend(&log).await;
+                let mended = replica_repair.repair_log(&log).await;
                 if log.is_closed() {
                     // The partition was deleted, or its replica moved to another broker.
                     return;
                 }
                 let Err(why) = mended else { break };
-                if is_state && node.leader(id).is_some() && give_up(&controller, &journal, &log, me).await {
+                if is_state && node.leader(id).is_some() && discard_corrupt_replica(&controller, &journal, &log, me).await {
                     break;
                 }
                 again.failed(id, &why);
@@ -95,16 +95,16 @@ impl Partitions {
                 }
             }
             drop(log);
-            ended.open(&controller, id, Vec::new());
+            ended.request_reopen(&controller, id, Vec::new());
         });
     }
 }
 
 /// Asks the controller to replace a replica that cannot be repaired, then deletes its files. Returns whether both steps succeeded.
-async fn give_up(controller: &ControllerHandle, journal: &Arc<Journal>, log: &Arc<Log>, me: ReplicaId) -> bool {
+async fn discard_corrupt_replica(controller: &ControllerHandle, journal: &Arc<Journal>, log: &Arc<Log>, me: ReplicaId) -> bool {
     let id = log.id();
     let damaged = [(id, me)];
-    let replace = |controller: &Controller| Ok::<_, Infallible>((controller.decide_replace_replicas(&damaged), ()));
+    let replace = |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_replace_replicas(&damaged), ()));
     if controller.change(replace).await.is_err() {
         return false;
     }

@@ -5,31 +5,31 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::broker::retry::RetryPause;
+use crate::broker::retry::RetryBackoff;
 use crate::controller::handle::ControllerHandle;
 use crate::ids::PartitionId;
-use crate::log::Damage;
+use crate::log::CorruptRange;
 use crate::sync::Mutex;
 
 /// The initial backoff before a partition is reopened.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
-const AGAIN_AFTER_MAX: Duration = Duration::from_secs(300);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// The offline partitions that are reopened automatically. Other offline partitions need operator action.
 #[derive(Default)]
 pub(crate) struct ReopenQueue {
     /// The most recent backoff of each partition whose replica has terminated.
-    pauses: Mutex<BTreeMap<PartitionId, RetryPause>>,
+    pauses: Mutex<BTreeMap<PartitionId, RetryBackoff>>,
     /// The partitions that are ready to be reopened, with the known corrupt ranges of their logs.
-    due: Mutex<BTreeMap<PartitionId, Vec<Damage>>>,
+    due: Mutex<BTreeMap<PartitionId, Vec<CorruptRange>>>,
 }
 
 impl ReopenQueue {
     /// Returns the next backoff for a partition. The backoff doubles each time, and resets once the partition has stayed open for the maximum backoff.
-    pub(super) fn pause(&self, id: PartitionId, now: Instant) -> Duration {
+    pub(super) fn next_backoff(&self, id: PartitionId, now: Instant) -> Duration {
         let mut pauses = self.pauses.lock();
-        let last = pauses.get(&id).filter(|last| now < last.until + AGAIN_AFTER_MAX);
-        let pause = RetryPause::after(last.copied(), AGAIN_AFTER..=AGAIN_AFTER_MAX, now);
+        let last = pauses.get(&id).filter(|last| now < last.until + BACKOFF_MAX);
+        let pause = RetryBackoff::after(last.copied(), BACKOFF_MIN..=BACKOFF_MAX, now);
         pauses.insert(id, pause);
         pause.length
     }
@@ -40,19 +40,19 @@ impl ReopenQueue {
     }
 
     /// Removes a partition from the queue after it was deleted or its replica was replaced.
-    pub(crate) fn forget(&self, id: PartitionId) {
+    pub(crate) fn remove(&self, id: PartitionId) {
         self.pauses.lock().remove(&id);
         self.due.lock().remove(&id);
     }
 
     /// Asks the reconciler to reopen a partition now.
-    pub(crate) fn open(&self, controller: &ControllerHandle, id: PartitionId, damage: Vec<Damage>) {
+    pub(crate) fn request_reopen(&self, controller: &ControllerHandle, id: PartitionId, damage: Vec<CorruptRange>) {
         self.due.lock().insert(id, damage);
-        controller.look_again(id);
+        controller.request_reconcile(id);
     }
 
     /// Dequeues a partition if it is ready to be reopened, and returns the known corrupt ranges of its log.
-    pub(crate) fn take(&self, id: PartitionId) -> Option<Vec<Damage>> {
+    pub(crate) fn take(&self, id: PartitionId) -> Option<Vec<CorruptRange>> {
         self.due.lock().remove(&id)
     }
 }
@@ -68,12 +68,12 @@ mod tests {
         let (ended, mut now) = (ReopenQueue::default(), Instant::now());
         let mut pauses = Vec::new();
         for _ in 0..11 {
-            let after = ended.pause(id, now);
+            let after = ended.next_backoff(id, now);
             pauses.push(after.as_secs());
             now += after + Duration::from_secs(10);
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
-        now += AGAIN_AFTER_MAX;
-        assert_eq!(ended.pause(id, now), AGAIN_AFTER, "the backoff resets after a long time online");
+        now += BACKOFF_MAX;
+        assert_eq!(ended.next_backoff(id, now), BACKOFF_MIN, "the backoff resets after a long time online");
     }
 }

@@ -14,10 +14,10 @@ use crate::ids::{LogId, PartitionId};
 use crate::replica::Replica;
 
 /// The number of checks per idle timeout. A partition hibernates at most two check intervals late.
-const LOOKS: u32 = 24;
-const LOOK_PERIOD_MIN: Duration = Duration::from_millis(10);
+const CHECKS_PER_TIMEOUT: u32 = 24;
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The maximum number of Raft cores shut down concurrently. It is small so that client requests can run in between.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT_SHUTDOWNS: usize = 4;
 
 /// Hibernates partitions that have been idle for the duration `after`, until `stop` becomes true.
 pub(crate) async fn run(partitions: Arc<Partitions>, after: Duration, mut stop: watch::Receiver<bool>) {
@@ -27,11 +27,11 @@ pub(crate) async fn run(partitions: Arc<Partitions>, after: Duration, mut stop: 
         tokio::select! {
             biased;
             () = stopped(&mut stop) => return,
-            () = tokio::time::sleep((after / LOOKS).max(LOOK_PERIOD_MIN)) => {}
+            () = tokio::time::sleep((after / CHECKS_PER_TIMEOUT).max(CHECK_INTERVAL_MIN)) => {}
         }
 
         let (now, before) = (Instant::now(), std::mem::take(&mut awake));
-        let mut idle = partitions.replicas.open_where(|replica| !replica.group().is_resting());
+        let mut idle = partitions.replicas.open_where(|replica| !replica.group().is_hibernating());
         let resting = partitions.replicas.counts().0.saturating_sub(idle.len());
         idle.retain(|replica| {
             let (is_used, last) = (replica.group().take_used(), replica.log().state().last);
@@ -41,13 +41,13 @@ pub(crate) async fn run(partitions: Arc<Partitions>, after: Duration, mut stop: 
             now - since >= after
         });
 
-        let rested = futures::stream::iter(idle).map(rest).buffer_unordered(AT_ONCE);
+        let rested = futures::stream::iter(idle).map(try_hibernate).buffer_unordered(MAX_CONCURRENT_SHUTDOWNS);
         let resting = resting + rested.filter(|rests| std::future::ready(*rests)).count().await;
         partitions.metrics.partitions_resting.set(i64::try_from(resting).expect("a count fits in i64"));
     }
 }
 
-async fn rest(replica: Arc<Replica>) -> bool {
+async fn try_hibernate(replica: Arc<Replica>) -> bool {
     // Skip a leader that is not serving. It may be transferring leadership, and a restarted core would lose that state.
-    replica.group().term() == replica.term() && replica.group().rest().await
+    replica.group().term() == replica.term() && replica.group().hibernate().await
 }

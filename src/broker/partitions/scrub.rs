@@ -17,11 +17,11 @@ use crate::raft::blocking::on_disk;
 use crate::replica::ReplicaSet;
 
 /// The delay before the first scrub, because the broker has more urgent work right after startup.
-const BEGIN_AFTER: Duration = Duration::from_secs(5);
+const START_DELAY: Duration = Duration::from_secs(5);
 /// The minimum duration of a scrub round, so that small logs are not read continuously.
-const AGAIN_AFTER: Duration = Duration::from_secs(60);
+const MIN_ROUND_DURATION: Duration = Duration::from_secs(60);
 /// The minimum duration of a scrub round per log, so that thousands of small logs do not keep an idle broker busy.
-const AGAIN_AFTER_EACH: Duration = Duration::from_millis(250);
+const MIN_ROUND_DURATION_PER_LOG: Duration = Duration::from_millis(250);
 const STEP_BYTES: u64 = 256 << 10;
 /// The minimum number of bytes charged to the rate limit per step. Even a tiny read opens a file and waits for the device.
 const STEP_BYTES_MIN: u64 = 64 << 10;
@@ -50,7 +50,7 @@ impl Scrub {
         if self.rate == 0 {
             return;
         }
-        sleep(BEGIN_AFTER).await;
+        sleep(START_DELAY).await;
         let mut ends = BTreeMap::new();
         loop {
             let began = Instant::now();
@@ -61,7 +61,7 @@ impl Scrub {
                 ends.extend(end.map(|end| (id, end)));
             }
             let count = u32::try_from(ends.len()).unwrap_or(u32::MAX);
-            sleep_until(began + AGAIN_AFTER.max(AGAIN_AFTER_EACH * count)).await;
+            sleep_until(began + MIN_ROUND_DURATION.max(MIN_ROUND_DURATION_PER_LOG * count)).await;
         }
     }
 

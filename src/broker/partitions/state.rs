@@ -15,7 +15,7 @@ use crate::coordinator::{GroupCoordinators, Transactions};
 use crate::ids::{PartitionId, Term};
 use crate::log::disk::Disk;
 use crate::log::journal::Journal;
-use crate::machine::controller::{DirectoryId, Scope};
+use crate::machine::controller::{DirectoryId, PartitionScope};
 use crate::machine::groups::Setup as GroupSetup;
 use crate::metrics::Metrics;
 use crate::raft::{Flusher, Node};
@@ -44,7 +44,7 @@ pub(in crate::broker) struct Partitions {
     pub(in crate::broker) replica_repair: Arc<online_repair::ReplicaRepair>,
     pub(in crate::broker) ended: Arc<reopen_queue::ReopenQueue>,
     pub(in crate::broker) wake_housekeeping: Arc<Notify>,
-    pub(in crate::broker) compaction_due: visits_due::VisitsDue,
+    pub(in crate::broker) compaction_due: visits_due::CompactionQueue,
     pub(in crate::broker) metrics: Arc<Metrics>,
     /// The source of random seeds for the Raft groups.
     pub(in crate::broker) random: Mutex<StdRng>,
@@ -53,12 +53,12 @@ pub(in crate::broker) struct Partitions {
 
 impl Partitions {
     /// Records the term in which a local replica serves as leader (`None` if it has stopped serving), and starts or stops its coordinator. Returns whether the replica is open.
-    pub(in crate::broker) fn serves(&self, id: PartitionId, term: Option<Term>) -> bool {
+    pub(in crate::broker) fn set_serving_term(&self, id: PartitionId, term: Option<Term>) -> bool {
         let Some(replica) = self.replicas.get(id) else { return false };
         replica.serves(term);
         if replica.coordinates() {
             match term {
-                Some(_) => self.coordinate(&replica),
+                Some(_) => self.start_coordinator(&replica),
                 None => self.stop_coordinator(id),
             }
         }
@@ -74,7 +74,7 @@ impl Partitions {
     /// Returns a partition whose log should be open but is not, if there is one. Such a log may contain unsynced data.
     pub(in crate::broker) fn unopened(&self) -> Option<PartitionId> {
         let known = self.journal.groups().into_iter().filter(|id| *id != PartitionId::CONTROLLER);
-        known.chain(self.wanted(&Scope::all()).into_keys()).find(|id| self.replicas.get(*id).is_none())
+        known.chain(self.assigned_partitions(&PartitionScope::all()).into_keys()).find(|id| self.replicas.get(*id).is_none())
     }
 
     pub(super) fn count_partitions(&self) {

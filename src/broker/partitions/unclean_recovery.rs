@@ -16,28 +16,28 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::state::Partitions;
-use super::wanted::Wanted;
+use super::wanted::AssignedPartition;
 use crate::broker::retry::LoggedReason;
 use crate::broker::tasks::stopped;
 use crate::ids::{BrokerId, LogId, PartitionId, ReplicaId};
 use crate::log::Log;
-use crate::machine::controller::{Controller, Scope};
+use crate::machine::controller::{ClusterMetadata, PartitionScope};
 use crate::machine::topic_config::Durability;
 use crate::raft::transport::lending::{self, End};
 use crate::raft::transport::link::Link;
 
 /// The polling interval while any partition is waiting for recovery.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The maximum number of partitions checked concurrently.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_CHECKS: usize = 16;
 /// The maximum number of partitions recovered by a single controller log entry.
-const REFOUNDED_MAX: usize = 256;
+const MAX_RECOVERIES_PER_ENTRY: usize = 256;
 /// How long a partition must be without a serving leader before it is recovered. This is longer than an election takes.
-const UNSERVED_FOR: Duration = Duration::from_secs(3);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
-struct Look {
+struct RecoveryWait {
     /// The time since which all survivors have been reachable without any of them serving as leader.
     unserved: Option<Instant>,
     /// The last logged reason why recovery is waiting.
@@ -46,7 +46,7 @@ struct Look {
 
 /// The reason why a partition needs unclean recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Why {
+enum RecoveryReason {
     /// An operator has declared a majority of the replicas lost.
     GivenUp,
     /// The other voters have lost their disks. `has_all` is set if the survivors are known to have all acknowledged records.
@@ -57,16 +57,16 @@ pub(crate) async fn run(partitions: Arc<Partitions>, mut stop: watch::Receiver<b
     tokio::select! {
         biased;
         () = stopped(&mut stop) => {}
-        () = look(&partitions) => {}
+        () = recovery_loop(&partitions) => {}
     }
 }
 
-async fn look(partitions: &Partitions) {
+async fn recovery_loop(partitions: &Partitions) {
     let mut decided = partitions.controller.decided();
     let mut looks = BTreeMap::new();
     loop {
         if partitions.recover_all(&mut looks).await {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         } else if decided.changed().await.is_err() {
             return;
         }
@@ -75,38 +75,38 @@ async fn look(partitions: &Partitions) {
 
 impl Partitions {
     /// Returns the partitions that need recovery and have a surviving local replica, each with the reason and the list of survivors.
-    fn needing_recovery(&self) -> BTreeMap<PartitionId, (Why, Vec<ReplicaId>)> {
-        let mut found: BTreeMap<PartitionId, (Why, Vec<ReplicaId>)> = self.controller.read(|controller| {
-            let given_up = controller.without_majority().map(|(id, left)| (id, (Why::GivenUp, left.to_vec())));
-            let outnumbered = controller.outnumbered();
+    fn needing_recovery(&self) -> BTreeMap<PartitionId, (RecoveryReason, Vec<ReplicaId>)> {
+        let mut found: BTreeMap<PartitionId, (RecoveryReason, Vec<ReplicaId>)> = self.controller.read(|controller| {
+            let given_up = controller.without_majority().map(|(id, left)| (id, (RecoveryReason::GivenUp, left.to_vec())));
+            let outnumbered = controller.quorum_lost_to_disk_failures();
             let outnumbered =
-                outnumbered.map(|(id, left)| (id, (Why::Outnumbered { has_all: left.has_all }, left.replicas)));
+                outnumbered.map(|(id, left)| (id, (RecoveryReason::Outnumbered { has_all: left.has_all }, left.replicas)));
             given_up.chain(outnumbered).collect()
         });
         found.retain(|_, (_, left)| left.iter().any(|replica| replica.broker == self.node.me()));
 
         // Check the `page-cache-topics` file too. A topic that uses `fsync` now may have had unsynced records when the power failed.
         let forgets = |id: &PartitionId| {
-            let wanted = self.wanted(&Scope::topic(id.topic));
-            let is_page_cache = |wanted: &Wanted| wanted.config.durability == Durability::PageCache;
+            let wanted = self.assigned_partitions(&PartitionScope::topic(id.topic));
+            let is_page_cache = |wanted: &AssignedPartition| wanted.config.durability == Durability::PageCache;
             self.page_cache_topics.has(id.topic) || wanted.get(id).is_some_and(is_page_cache)
         };
-        found.retain(|id, (why, _)| *why != Why::Outnumbered { has_all: false } || forgets(id));
+        found.retain(|id, (why, _)| *why != RecoveryReason::Outnumbered { has_all: false } || forgets(id));
         found
     }
 
     /// Recovers all partitions that are ready. Returns whether any partition needed recovery.
-    async fn recover_all(&self, looks: &mut BTreeMap<PartitionId, Look>) -> bool {
+    async fn recover_all(&self, looks: &mut BTreeMap<PartitionId, RecoveryWait>) -> bool {
         let due = self.needing_recovery();
         let mut known = std::mem::take(looks);
         let has_left = !due.is_empty();
         let due: Vec<_> =
             due.into_iter().map(|(id, (why, left))| (id, why, left, known.remove(&id).unwrap_or_default())).collect();
         let looking = futures::stream::iter(due).map(|(id, why, left, mut look)| async move {
-            let found = self.may_go_on(id, why, &left, &mut look).await;
+            let found = self.check_recovery(id, why, &left, &mut look).await;
             (id, look, found.map(|(me, last)| (id, why, me, last)))
         });
-        let looked_at: Vec<_> = looking.buffer_unordered(AT_ONCE).collect().await;
+        let looked_at: Vec<_> = looking.buffer_unordered(MAX_CONCURRENT_CHECKS).collect().await;
 
         let mut may_go_on = Vec::new();
         for (id, look, found) in looked_at {
@@ -114,31 +114,31 @@ impl Partitions {
             looks.insert(id, look);
         }
 
-        for some in may_go_on.chunks(REFOUNDED_MAX) {
+        for some in may_go_on.chunks(MAX_RECOVERIES_PER_ENTRY) {
             let replicas: Vec<_> = some.iter().map(|(id, _, me, _)| (*id, *me)).collect();
-            let refound = |controller: &Controller| Ok::<_, Infallible>((controller.decide_refound(&replicas), ()));
+            let refound = |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_force_recovery(&replicas), ()));
             if let Err(error) = self.controller.change(refound).await {
                 tracing::warn!(%error, "failed to record the unclean recovery of partitions with the controller; will retry");
                 break;
             }
-            some.iter().for_each(|(id, why, _, last)| say(*id, *why, *last));
+            some.iter().for_each(|(id, why, _, last)| log_recovery(*id, *why, *last));
         }
         has_left
     }
 
     /// Returns the local replica and its last log entry if the partition should be recovered from this replica.
-    async fn may_go_on(
+    async fn check_recovery(
         &self,
         id: PartitionId,
-        why: Why,
+        why: RecoveryReason,
         left: &[ReplicaId],
-        look: &mut Look,
+        look: &mut RecoveryWait,
     ) -> Option<(ReplicaId, Option<LogId>)> {
         let me = left.iter().copied().find(|replica| replica.broker == self.node.me())?;
-        match self.compare(id, why, (me, left), look).await {
+        match self.compare_logs(id, why, (me, left), look).await {
             Ok(last) => Some((me, last)),
             Err(waits) => {
-                if look.logged.is_news(&waits) {
+                if look.logged.should_log(&waits) {
                     tracing::warn!(partition = %id, why = waits, "a partition has lost its quorum and is waiting for unclean recovery");
                 }
                 None
@@ -147,17 +147,17 @@ impl Partitions {
     }
 
     /// Compares the logs of all survivors, and returns the last local entry if recovery should use the local log. Otherwise, the error explains why not, or why not yet.
-    async fn compare(
+    async fn compare_logs(
         &self,
         id: PartitionId,
-        why: Why,
+        why: RecoveryReason,
         (me, left): (ReplicaId, &[ReplicaId]),
-        look: &mut Look,
+        look: &mut RecoveryWait,
     ) -> Result<Option<LogId>, String> {
         let replica = self.replicas.get(id).ok_or("the partition is not open on this broker")?;
         let log = Arc::clone(replica.log());
         // A leader without a quorum recovers immediately: it has every committed entry, and no other replica can be elected. Waiting would never end, because new replicas acknowledge the leader before they become voters, which makes the partition look healthy.
-        if why != Why::GivenUp && replica.group().term().is_some() && is_alone(&replica.group().members().voters, left)
+        if why != RecoveryReason::GivenUp && replica.group().term().is_some() && lacks_quorum(&replica.group().members().voters, left)
         {
             return Ok(log.state().last);
         }
@@ -169,17 +169,17 @@ impl Partitions {
             links.push((other.broker, link.ok_or_else(|| format!("no address of broker {} is known", other.broker))?));
         }
         let committed =
-            self.ends(&log, &links, None).await?.values().filter_map(|end| end.committed).max_by_key(|id| id.index);
-        let ends = self.ends(&log, &links, committed).await?;
+            self.fetch_log_ends(&log, &links, None).await?.values().filter_map(|end| end.committed).max_by_key(|id| id.index);
+        let ends = self.fetch_log_ends(&log, &links, committed).await?;
 
         if let Some((leader, _)) = ends.iter().find(|(_, end)| end.serves) {
             look.unserved = None;
             return Err(format!("broker {leader} is the leader, and a majority of the voters are online"));
         }
-        if look.unserved.get_or_insert_with(Instant::now).elapsed() < UNSERVED_FOR {
+        if look.unserved.get_or_insert_with(Instant::now).elapsed() < LEADERLESS_TIMEOUT {
             return Err("the surviving replicas may be about to elect a leader".to_owned());
         }
-        match best(&ends) {
+        match best_survivor(&ends) {
             Some(best) if best == self.node.me() => Ok(ends[&best].last),
             Some(better) => Err(format!("the partition will be recovered from the log of broker {better}")),
             None => Err("no surviving replica has all entries that are known to be committed".to_owned()),
@@ -187,7 +187,7 @@ impl Partitions {
     }
 
     /// Returns where each survivor's log ends, and whether that log contains the entry `holds`.
-    async fn ends(
+    async fn fetch_log_ends(
         &self,
         log: &Log,
         others: &[(BrokerId, Arc<Link>)],
@@ -202,22 +202,22 @@ impl Partitions {
 }
 
 /// Returns whether the replicas in `there` fail to form a majority in at least one of the voter sets.
-fn is_alone(voters: &[BTreeSet<ReplicaId>], there: &[ReplicaId]) -> bool {
+fn lacks_quorum(voters: &[BTreeSet<ReplicaId>], there: &[ReplicaId]) -> bool {
     voters.iter().any(|set| 2 * set.iter().filter(|voter| there.contains(voter)).count() <= set.len())
 }
 
-fn say(partition: PartitionId, why: Why, last: Option<LogId>) {
+fn log_recovery(partition: PartitionId, why: RecoveryReason, last: Option<LogId>) {
     match why {
-        Why::Outnumbered { has_all: true } => tracing::warn!(
+        RecoveryReason::Outnumbered { has_all: true } => tracing::warn!(
             %partition, ?last,
             "half of a partition's replicas have lost their disks: recovering from this broker's log, which has all acknowledged records"
         ),
-        Why::Outnumbered { has_all: false } => tracing::error!(
+        RecoveryReason::Outnumbered { has_all: false } => tracing::error!(
             %partition, ?last,
             "most replicas of a partition with page-cache durability have lost data: recovering from this broker's \
              log; acknowledged records may be lost"
         ),
-        Why::GivenUp => tracing::error!(
+        RecoveryReason::GivenUp => tracing::error!(
             %partition, ?last,
             "a majority of a partition's replicas were declared lost: recovering from this broker's log alone; records that only the lost brokers had are gone"
         ),
@@ -225,7 +225,7 @@ fn say(partition: PartitionId, why: Why, last: Option<LogId>) {
 }
 
 /// Returns the broker with the most up-to-date log (by term, then index), among those that have every entry known to be committed.
-fn best(ends: &BTreeMap<BrokerId, End>) -> Option<BrokerId> {
+fn best_survivor(ends: &BTreeMap<BrokerId, End>) -> Option<BrokerId> {
     let whole = ends.iter().filter(|(_, end)| end.holds);
     let order = |end: &End| end.last.map(|last| (last.term, last.index));
     whole.max_by_key(|(broker, end)| (order(end), std::cmp::Reverse(**broker))).map(|(broker, _)| *broker)
@@ -243,7 +243,7 @@ mod tests {
 
     fn best_of(ends: &[End]) -> Option<i32> {
         let ends = (1..).map(BrokerId).zip(ends.iter().copied()).collect();
-        best(&ends).map(|broker| broker.0)
+        best_survivor(&ends).map(|broker| broker.0)
     }
 
     #[test]
@@ -252,10 +252,10 @@ mod tests {
             |broker, incarnation| ReplicaId { broker: BrokerId(broker), incarnation: Incarnation(incarnation) };
         let (old, lost, new) = (replica(1, 1), replica(2, 2), replica(2, 9));
         let there = [old, new];
-        assert!(is_alone(&[BTreeSet::from([old, lost])], &there));
-        assert!(is_alone(&[BTreeSet::from([old, lost]), BTreeSet::from([old, new])], &there));
-        assert!(!is_alone(&[BTreeSet::from([old, new])], &there));
-        assert!(!is_alone(&[BTreeSet::from([old, lost, new])], &there));
+        assert!(lacks_quorum(&[BTreeSet::from([old, lost])], &there));
+        assert!(lacks_quorum(&[BTreeSet::from([old, lost]), BTreeSet::from([old, new])], &there));
+        assert!(!lacks_quorum(&[BTreeSet::from([old, new])], &there));
+        assert!(!lacks_quorum(&[BTreeSet::from([old, lost, new])], &there));
     }
 
     #[test]

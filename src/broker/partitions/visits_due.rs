@@ -8,12 +8,12 @@ use crate::ids::PartitionId;
 use crate::sync::Mutex;
 
 #[derive(Default)]
-pub(in crate::broker) struct VisitsDue {
+pub(in crate::broker) struct CompactionQueue {
     ids: Mutex<BTreeSet<PartitionId>>,
     pub(in crate::broker) added: Notify,
 }
 
-impl VisitsDue {
+impl CompactionQueue {
     pub(in crate::broker) fn add(&self, id: PartitionId) {
         self.ids.lock().insert(id);
         self.added.notify_one();

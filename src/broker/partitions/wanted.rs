@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use crate::ids::{BrokerId, ReplicaId};
-use crate::log::Damage;
+use crate::log::CorruptRange;
 use crate::machine::topic_config::TopicConfig;
 
 /// The metadata of a partition that is assigned to this broker.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct AssignedPartition {
     /// The topic name, for log messages.
     pub(crate) name: String,
     /// The id of this broker's replica.
@@ -21,5 +21,5 @@ pub(crate) struct Wanted {
     pub(crate) is_shared: bool,
     pub(crate) config: Arc<TopicConfig>,
     /// The corrupt ranges found when the log was last open.
-    pub(crate) damage: Vec<Damage>,
+    pub(crate) damage: Vec<CorruptRange>,
 }

@@ -10,7 +10,7 @@ use crate::log::is_disk_full;
 use crate::raft::Group;
 use crate::raft::blocking::on_disk;
 
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A full disk must regain this multiple of the usual free-space margin before it is no longer considered full. This keeps leaderships from flapping.
 const HYSTERESIS: u64 = 2;
 
@@ -29,29 +29,29 @@ pub(crate) async fn run(this: Arc<Reassignment>, disk: Arc<dyn Disk>) {
                 );
             }
             if is_full {
-                this.hand_over_some().await;
+                this.transfer_some_leaderships().await;
             }
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
 impl Reassignment {
     /// Transfers a limited number of leaderships. Coordinator partitions go first, and hibernating partitions go last.
-    async fn hand_over_some(&self) {
+    async fn transfer_some_leaderships(&self) {
         if !self.node.alive().into_iter().any(|broker| self.node.full_disks.get(broker) == Some(false)) {
             return;
         }
         if self.controller.leads() {
-            self.hand_to_broker_with_space(self.controller.group()).await;
+            self.transfer_to_broker_with_space(self.controller.group()).await;
         }
 
         let mut led = self.replicas.open();
         led.retain(|replica| replica.term().is_some());
-        led.sort_by_cached_key(|replica| (!replica.coordinates(), replica.group().is_resting()));
+        led.sort_by_cached_key(|replica| (!replica.coordinates(), replica.group().is_hibernating()));
         let mut moved = 0;
         for replica in led {
-            moved += usize::from(self.hand_to_broker_with_space(replica.group()).await);
+            moved += usize::from(self.transfer_to_broker_with_space(replica.group()).await);
             if moved == AT_ONCE {
                 break;
             }
@@ -59,7 +59,7 @@ impl Reassignment {
     }
 
     /// Transfers a group's leadership to a broker with free space, and returns whether it succeeded. Brokers on older releases are skipped, because they do not report their free space and would transfer the leadership back.
-    async fn hand_to_broker_with_space(&self, group: &Group) -> bool {
+    async fn transfer_to_broker_with_space(&self, group: &Group) -> bool {
         let mut targets = group.others();
         targets.retain(|replica| self.node.full_disks.get(replica.broker) == Some(false));
         let spread = usize::try_from(group.id().partition.0).unwrap_or(0).checked_rem(targets.len());

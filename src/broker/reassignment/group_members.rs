@@ -10,33 +10,33 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Reassignment;
-use super::pending_checks::{Found, PendingChecks};
+use super::pending_checks::{MembershipCheck, PendingChecks};
 use crate::broker::tasks::stopped;
 use crate::controller::leadership::{AT_ONCE, BEHIND_MAX, hand_over};
 use crate::ids::{BrokerId, Offset, PartitionId, RaftIndex, ReplicaId};
-use crate::machine::controller::Controller;
-use crate::machine::controller::brokers::FOUNDER;
+use crate::machine::controller::ClusterMetadata;
+use crate::machine::controller::brokers::BOOTSTRAP_INCARNATION;
 use crate::raft::group::Members;
 use crate::raft::transport::cleaned::cleaned_end;
 use crate::raft::{Group, Node, ProposeError};
 use crate::replica::Replica;
 
 /// How often group membership is compared with the cluster metadata while the metadata is unchanged.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The polling interval while a membership change is in progress.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The timeout for one membership change step. A timeout means that the group has lost its quorum or its disk is stalled, and the step is retried later.
-const STEP_PATIENCE: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a controller voter may be unreachable before it is replaced, if another broker is available.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(30);
 /// How long a broker must be continuously reachable before leaderships and replicas are moved to it.
 pub(crate) const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of leaderships that a broker returns to preferred leaders per round. It is limited because clients must discover each new leader.
-const RETURNS_MAX: usize = 8;
+const MAX_PREFERRED_TRANSFERS: usize = 8;
 /// How long a stopping broker waits for other brokers to take over its leaderships.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a stopping broker checks whether its leadership transfers have completed.
-const HAND_OVER_LOOK: Duration = Duration::from_millis(10);
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Reconciles group membership and leadership until `stop` becomes true. `meet_peers` is called in each round to pick up brokers that were added to the cluster metadata.
 pub(crate) async fn run(this: Arc<Reassignment>, meet_peers: impl Fn(), mut stop: watch::Receiver<bool>) {
@@ -44,12 +44,12 @@ pub(crate) async fn run(this: Arc<Reassignment>, meet_peers: impl Fn(), mut stop
     let (mut availability, mut pending) = (AvailabilityTracker::default(), PendingChecks::default());
     loop {
         meet_peers();
-        this.take_attendance(&mut availability);
-        this.raise_internal().await;
+        this.update_availability(&mut availability);
+        this.replicate_internal_topics().await;
         this.rebalance(&mut availability).await;
-        let moved = this.settle_controller(&availability).await | this.settle_partitions(&mut pending).await;
-        this.give_back(&availability, &mut pending).await;
-        let pause = if moved { LOOK_AGAIN_AFTER } else { LOOK_EVERY };
+        let moved = this.reconcile_controller(&availability).await | this.reconcile_partitions(&mut pending).await;
+        this.restore_preferred_leaders(&availability, &mut pending).await;
+        let pause = if moved { ACTIVE_POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
         tokio::select! {
             biased;
             () = stopped(&mut stop) => return,
@@ -61,7 +61,7 @@ pub(crate) async fn run(this: Arc<Reassignment>, meet_peers: impl Fn(), mut stop
 }
 
 /// Returns the number of controller voters for a cluster of the given size. The number is odd, because an even number tolerates no more failures than one voter fewer. The remaining brokers replicate the controller log as learners.
-const fn voters_of(brokers: usize) -> usize {
+const fn controller_voter_count(brokers: usize) -> usize {
     match brokers {
         0 => 0,
         1 | 2 => 1,
@@ -71,7 +71,7 @@ const fn voters_of(brokers: usize) -> usize {
 }
 
 /// Chooses the controller voters from `staying`, the replicas on brokers that are not being drained. Current voters are preferred, starting with the leader `me`. A lost voter is replaced if another broker is available.
-fn choose(
+fn choose_controller_voters(
     staying: &BTreeSet<ReplicaId>,
     present: &BTreeSet<ReplicaId>,
     lost: &BTreeSet<BrokerId>,
@@ -79,7 +79,7 @@ fn choose(
 ) -> BTreeSet<ReplicaId> {
     let mut by_merit: Vec<ReplicaId> = staying.iter().copied().collect();
     by_merit.sort_by_key(|it| (lost.contains(&it.broker), !present.contains(it), *it != me, *it));
-    by_merit.into_iter().take(voters_of(staying.len())).collect()
+    by_merit.into_iter().take(controller_voter_count(staying.len())).collect()
 }
 
 /// Tracks how long each broker has been reachable or unreachable.
@@ -124,13 +124,13 @@ impl TargetReplicas {
 
 impl Reassignment {
     /// Adds the missing replicas to internal topics that were created when there were fewer brokers.
-    async fn raise_internal(&self) {
+    async fn replicate_internal_topics(&self) {
         if !self.controller.leads() {
             return;
         }
         let alive = self.node.alive();
         let is_alive = |broker| broker == self.broker || alive.contains(&broker);
-        let raise = |controller: &Controller| Ok::<_, Infallible>((controller.decide_replicate_internal(is_alive), ()));
+        let raise = |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_replicate_internal(is_alive), ()));
         if !self.controller.read(|controller| controller.decide_replicate_internal(is_alive)).is_empty()
             && let Err(error) = self.controller.change(raise).await
         {
@@ -139,7 +139,7 @@ impl Reassignment {
     }
 
     /// Updates `availability` with the brokers that are currently reachable and unreachable.
-    fn take_attendance(&self, availability: &mut AvailabilityTracker) {
+    fn update_availability(&self, availability: &mut AvailabilityTracker) {
         let brokers: BTreeSet<BrokerId> =
             self.controller.read(|controller| controller.brokers().map(|(id, _)| id).collect());
         let (heard, silent): (BTreeSet<_>, BTreeSet<_>) =
@@ -154,20 +154,20 @@ impl Reassignment {
         let now = Instant::now();
         for (broker, since) in &mut availability.heard {
             // The broker may have been briefly unreachable between two checks, so also consult the failure detector.
-            if let Some(steady_since) = self.node.heard_for(*broker).and_then(|time| now.checked_sub(time)) {
+            if let Some(steady_since) = self.node.reachable_for(*broker).and_then(|time| now.checked_sub(time)) {
                 *since = steady_since.max(*since);
             }
         }
     }
 
     /// Moves the controller group one step toward its target membership. Returns whether more steps are needed.
-    async fn settle_controller(&self, availability: &AvailabilityTracker) -> bool {
+    async fn reconcile_controller(&self, availability: &AvailabilityTracker) -> bool {
         if !self.controller.leads() {
             return false;
         }
         let (all, staying) = self.controller.read(|controller| {
             let replica = |(broker, state): (BrokerId, &crate::machine::controller::Broker)| {
-                state.controller.unwrap_or(ReplicaId { broker, incarnation: FOUNDER })
+                state.controller.unwrap_or(ReplicaId { broker, incarnation: BOOTSTRAP_INCARNATION })
             };
             let known = controller.brokers().filter(|(broker, _)| !controller.is_lost(*broker));
             let all: BTreeSet<ReplicaId> = known.map(replica).collect();
@@ -176,15 +176,15 @@ impl Reassignment {
         });
 
         let group = self.controller.group();
-        self.nudge(group).await;
+        self.heartbeat_if_lagging(group).await;
         let members = group.members();
         let present: BTreeSet<ReplicaId> = members.voters.iter().flatten().copied().collect();
-        let voters = choose(&staying, &present, &availability.lost(), group.me());
-        !settle(&self.node, group, &members, &TargetMembers { all: &all, ..TargetMembers::of(&voters) }).await
+        let voters = choose_controller_voters(&staying, &present, &availability.lost(), group.me());
+        !reconcile_membership(&self.node, group, &members, &TargetMembers { all: &all, ..TargetMembers::of(&voters) }).await
     }
 
     /// Sends a heartbeat if a live member is missing entries or may not know that they are committed. In an idle group, that member would otherwise have to wait for the next write.
-    async fn nudge(&self, group: &Group) {
+    async fn heartbeat_if_lagging(&self, group: &Group) {
         let members = group.members();
         let mut all = members.voters.iter().flatten().chain(&members.learners);
         if all.any(|replica| self.node.is_alive(replica.broker) && !members.is_caught_up(*replica, 0)) {
@@ -196,12 +196,12 @@ impl Reassignment {
     fn target(&self, id: PartitionId) -> Option<TargetReplicas> {
         self.controller.read(|controller| {
             let replicas = controller.replicas(id)?.to_vec();
-            Some(TargetReplicas { replicas, since: controller.pending_move(id).map(|moving| moving.since) })
+            Some(TargetReplicas { replicas, since: controller.pending_reassignment(id).map(|moving| moving.since) })
         })
     }
 
     /// Sends a heartbeat in each locally led group that has a lagging live follower.
-    async fn nudge_behind(&self) {
+    async fn heartbeat_lagging_groups(&self) {
         for (id, brokers) in self.node.behind_here() {
             let Some(replica) = self.replicas.get(id).filter(|replica| replica.term().is_some()) else { continue };
             if brokers.iter().any(|broker| self.node.is_alive(*broker)) {
@@ -211,10 +211,10 @@ impl Reassignment {
     }
 
     /// Moves each locally led partition one step toward its target membership. Returns whether more steps are needed.
-    async fn settle_partitions(&self, pending: &mut PendingChecks) -> bool {
-        self.nudge_behind().await;
+    async fn reconcile_partitions(&self, pending: &mut PendingChecks) -> bool {
+        self.heartbeat_lagging_groups().await;
         let elected = std::mem::take(&mut *self.elected.lock());
-        let scope = self.controller.read(|controller| pending.take(controller, Instant::now())).and(elected);
+        let scope = self.controller.read(|controller| pending.take_due(controller, Instant::now())).and(elected);
         let due = self.replicas.ids_in(&scope);
         self.metrics.compared(due.len());
 
@@ -223,16 +223,16 @@ impl Reassignment {
             if replica.term().is_none() {
                 // Check again later if the replica has won the election but is still waiting for its lease.
                 let is_open = replica.group().term().is_some();
-                pending.note(replica.id(), Found { is_open, is_astray: false });
+                pending.record_result(replica.id(), MembershipCheck { is_open, is_astray: false });
                 continue;
             }
-            self.nudge(replica.group()).await;
+            self.heartbeat_if_lagging(replica.group()).await;
             // Read the Raft membership before the cluster metadata. If the membership changes after this read, the step based on it fails safely.
             let members = replica.group().members();
             let Some(target) = self.target(replica.id()) else { continue };
             let is_settled = target.is_met(&members);
             let is_astray = target.replicas.first() != Some(&replica.group().me());
-            pending.note(replica.id(), Found { is_open: !is_settled || !members.is_committed, is_astray });
+            pending.record_result(replica.id(), MembershipCheck { is_open: !is_settled || !members.is_committed, is_astray });
             if !is_settled {
                 open.push((replica, members));
             }
@@ -244,26 +244,26 @@ impl Reassignment {
         }
         let settling = futures::stream::iter(open).map(|(replica, members)| async move {
             match self.target(replica.id()) {
-                Some(target) => self.settle_partition(&replica, &members, &target).await,
+                Some(target) => self.reconcile_partition(&replica, &members, &target).await,
                 None => false,
             }
         });
         settling.buffer_unordered(AT_ONCE).fold(false, |any, moves| std::future::ready(any | moves)).await
     }
 
-    async fn settle_partition(&self, replica: &Replica, members: &Members, target: &TargetReplicas) -> bool {
+    async fn reconcile_partition(&self, replica: &Replica, members: &Members, target: &TargetReplicas) -> bool {
         let (id, group) = (replica.id(), replica.group());
         let wanted: BTreeSet<ReplicaId> = target.replicas.iter().copied().collect();
         let cleaned = replica.machine().lock().compaction().cleaned().map(|(upto, _)| upto);
         let cleaned = cleaned.filter(|upto| *upto > replica.watermarks().log_start);
         let goal = TargetMembers { preferred: target.replicas.first().copied(), cleaned, ..TargetMembers::of(&wanted) };
-        if !settle(&self.node, group, members, &goal).await {
+        if !reconcile_membership(&self.node, group, members, &goal).await {
             return true;
         }
         // Report completion only once the new membership is committed. Brokers then delete the old replicas, so an election must not be able to undo the change.
         if let Some(since) = target.since.filter(|_| members.is_committed && wanted.contains(&group.me())) {
             let settled =
-                |controller: &Controller| Ok::<_, Infallible>((controller.decide_settled(id, &wanted, since), ()));
+                |controller: &ClusterMetadata| Ok::<_, Infallible>((controller.decide_settled(id, &wanted, since), ()));
             if let Err(error) = self.controller.change(settled).await {
                 tracing::debug!(partition = %id, %error, "failed to report a completed reassignment to the controller; will retry");
             }
@@ -274,15 +274,15 @@ impl Reassignment {
 
 impl Reassignment {
     /// Transfers leaderships back to the preferred replicas, a few at a time, once their brokers have been reachable for long enough.
-    async fn give_back(&self, availability: &AvailabilityTracker, pending: &mut PendingChecks) {
+    async fn restore_preferred_leaders(&self, availability: &AvailabilityTracker, pending: &mut PendingChecks) {
         let mut returned = 0;
         for id in pending.not_preferred() {
-            if returned == RETURNS_MAX {
+            if returned == MAX_PREFERRED_TRANSFERS {
                 return;
             }
             let elected = self.replicas.get(id).filter(|replica| replica.group().term().is_some());
             let Some(replica) = elected else {
-                pending.note(id, Found::default());
+                pending.record_result(id, MembershipCheck::default());
                 continue;
             };
             if replica.term().is_none() {
@@ -303,7 +303,7 @@ impl Reassignment {
     }
 
     /// Transfers all leaderships before shutdown, and waits for the new leaders to take over.
-    pub(crate) async fn hand_everything_over(&self) {
+    pub(crate) async fn transfer_all_leaderships(&self) {
         let node = &self.node;
         let led: Vec<_> = self.replicas.open().into_iter().filter(|replica| replica.term().is_some()).collect();
         let moving = futures::stream::iter(led)
@@ -314,9 +314,9 @@ impl Reassignment {
         }
 
         let count = moved.len();
-        let deadline = Instant::now() + HAND_OVER_PATIENCE;
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
         while !moved.is_empty() && Instant::now() < deadline {
-            tokio::time::sleep(HAND_OVER_LOOK).await;
+            tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
             moved.retain(|id| node.leader(*id).is_none());
         }
         if count > 0 {
@@ -363,11 +363,11 @@ impl<'a> TargetMembers<'a> {
 }
 
 /// Moves a group one step from its current `members` toward `goal`. Returns `true` if the goal was already met.
-async fn settle(node: &Node, group: &Group, members: &Members, goal: &TargetMembers<'_>) -> bool {
+async fn reconcile_membership(node: &Node, group: &Group, members: &Members, goal: &TargetMembers<'_>) -> bool {
     if goal.is_met(members) && goal.voters.contains(&group.me()) {
         return true;
     }
-    match tokio::time::timeout(STEP_PATIENCE, step(node, group, members, goal)).await {
+    match tokio::time::timeout(STEP_TIMEOUT, step_membership(node, group, members, goal)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             tracing::debug!(partition = %group.id(), %error, "failed to change the group membership; will retry")
@@ -384,7 +384,7 @@ fn has_majority(voters: &BTreeSet<ReplicaId>, is_alive: impl Fn(BrokerId) -> boo
     voters.iter().filter(|voter| is_alive(voter.broker)).count() * 2 > voters.len()
 }
 
-async fn step(node: &Node, group: &Group, members: &Members, goal: &TargetMembers<'_>) -> Result<(), ProposeError> {
+async fn step_membership(node: &Node, group: &Group, members: &Members, goal: &TargetMembers<'_>) -> Result<(), ProposeError> {
     let present: BTreeSet<ReplicaId> = members.voters.iter().flatten().chain(&members.learners).copied().collect();
     let missing: Vec<ReplicaId> = goal.all.difference(&present).copied().collect();
     if !missing.is_empty() {
@@ -445,7 +445,7 @@ mod tests {
     fn chosen(all: &[i32], present: &[i32], lost: &[i32]) -> Vec<i32> {
         let lost = lost.iter().copied().map(BrokerId).collect();
         let me = *replicas(&[2]).first().unwrap();
-        choose(&replicas(all), &replicas(present), &lost, me).into_iter().map(|replica| replica.broker.0).collect()
+        choose_controller_voters(&replicas(all), &replicas(present), &lost, me).into_iter().map(|replica| replica.broker.0).collect()
     }
 
     #[test]

@@ -59,9 +59,9 @@ impl Reassignment {
     }
 
     /// Records that this broker has become the leader of a partition.
-    pub(super) fn leads(&self, id: PartitionId) {
+    pub(super) fn on_elected(&self, id: PartitionId) {
         self.elected.lock().insert(id);
-        if self.controller.read(|controller| controller.pending_move(id).is_some()) {
+        if self.controller.read(|controller| controller.pending_reassignment(id).is_some()) {
             self.took_over.notify_one();
         }
     }

@@ -7,16 +7,16 @@ use tokio::time::Instant;
 
 use crate::broker::reassignment::Reassignment;
 use crate::broker::reassignment::group_members::AvailabilityTracker;
-use crate::machine::controller::Controller;
+use crate::machine::controller::ClusterMetadata;
 use crate::machine::controller::balance::Availability;
 
 /// The minimum interval between rebalancing runs, each of which scans all partitions.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const REBALANCE_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Reassignment {
     /// Starts the reassignments needed to balance the cluster, a few at a time.
     pub(crate) async fn rebalance(&self, availability: &mut AvailabilityTracker) {
-        let is_soon = availability.relocated.is_some_and(|last| last.elapsed() < LOOK_EVERY);
+        let is_soon = availability.relocated.is_some_and(|last| last.elapsed() < REBALANCE_INTERVAL);
         if is_soon || !self.controller.leads() {
             return;
         }
@@ -24,12 +24,12 @@ impl Reassignment {
 
         let presence = Availability { steady: availability.steady(), lost: availability.lost() };
         let evens_out = self.balances;
-        if self.controller.read(|controller| controller.decide_moves(&presence, evens_out)).is_empty() {
+        if self.controller.read(|controller| controller.decide_rebalance(&presence, evens_out)).is_empty() {
             return;
         }
 
-        let decide = |controller: &Controller| {
-            let records = controller.decide_moves(&presence, evens_out);
+        let decide = |controller: &ClusterMetadata| {
+            let records = controller.decide_rebalance(&presence, evens_out);
             let count = records.len();
             Ok::<_, Infallible>((records, count))
         };

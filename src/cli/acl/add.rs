@@ -52,7 +52,7 @@ impl Args {
 
     fn acls(&self, permission: Permission) -> Result<Vec<Acl>, Failure> {
         let mut all = BTreeSet::new();
-        for (resource_type, name) in self.resources.one_at_least()? {
+        for (resource_type, name) in self.resources.require_any()? {
             let (operations, pattern) = (self.operations(resource_type), rules::pattern(resource_type, self.prefix));
             if operations.is_empty() {
                 return Err(Failure::Usage(format!("specify an --operation for {resource_type} {name:?}")));
@@ -76,7 +76,7 @@ impl Args {
 pub(super) async fn run(args: &Args, permission: Permission) -> Result<(), Failure> {
     let acls = args.acls(permission)?;
     let request = CreateAclsRequest { creations: acls.iter().map(rules::creation).collect() };
-    let results = args.connect.client().await?.ask_controller(&request).await?.results;
+    let results = args.connect.client().await?.call_controller(&request).await?.results;
     let outcomes = acls
         .iter()
         .zip(&results)

@@ -32,7 +32,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let all_brokers =
         AlterConfigsResource { resource_type: BROKER_RESOURCE, resource_name: "".into(), configs: vec![switch] };
     let request = IncrementalAlterConfigsRequest { resources: vec![all_brokers], validate_only: args.dry_run };
-    for result in args.connect.client().await?.ask_controller(&request).await?.responses {
+    for result in args.connect.client().await?.call_controller(&request).await?.responses {
         let what = if args.off { "disabling ACL enforcement" } else { "enforcing ACLs" };
         ClientError::check(what, result.error_code, result.error_message.as_deref())?;
     }

@@ -7,7 +7,7 @@ use crate::machine::access::{Acl, Operation, Pattern, Permission};
 use crate::protocol::messages::DeleteAclsRequest;
 
 /// The number of ACLs deleted per request. The broker's limit is ten times higher.
-const DELETED_AT_ONCE: usize = 1000;
+const DELETE_CHUNK_SIZE: usize = 1000;
 
 /// List ACLs.
 ///
@@ -74,13 +74,13 @@ struct Filter {
 
 impl Filter {
     /// Returns whether an ACL matches the filter. Unless `is_exact` is set, a resource name matches every ACL that applies to the resource.
-    fn fits(&self, acl: &Acl, is_exact: bool) -> bool {
+    fn matches(&self, acl: &Acl, is_exact: bool) -> bool {
         fn among<T: PartialEq>(wanted: &[T], value: &T) -> bool {
             wanted.is_empty() || wanted.contains(value)
         }
         let has_pattern = acl.pattern == rules::pattern(acl.resource_type, self.prefix);
         let has_name =
-            |name: &str| if is_exact || self.prefix { has_pattern && acl.name == name } else { acl.is_about(name) };
+            |name: &str| if is_exact || self.prefix { has_pattern && acl.name == name } else { acl.matches_resource(name) };
         let has_resource = match &self.resources.all()[..] {
             [] => !self.prefix || acl.pattern == Pattern::Prefixed,
             named => named.iter().any(|(kind, name)| *kind == acl.resource_type && has_name(name)),
@@ -96,7 +96,7 @@ impl Filter {
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
     let mut acls = rules::fetch(&mut args.connect.client().await?).await?;
-    acls.retain(|acl| args.filter.fits(acl, false));
+    acls.retain(|acl| args.filter.matches(acl, false));
     rules::print(&acls, args.format)
 }
 
@@ -106,14 +106,14 @@ pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     }
     let mut client = args.connect.client().await?;
     let mut acls = rules::fetch(&mut client).await?;
-    acls.retain(|acl| args.filter.fits(acl, true));
+    acls.retain(|acl| args.filter.matches(acl, true));
     if acls.is_empty() && !args.if_exists {
         return Err(Failure::NotFound("no ACL matches; to delete a prefixed ACL, pass --prefix".to_owned()));
     }
 
-    for some in acls.chunks(DELETED_AT_ONCE).filter(|_| !args.dry_run) {
+    for some in acls.chunks(DELETE_CHUNK_SIZE).filter(|_| !args.dry_run) {
         let request = DeleteAclsRequest { filters: some.iter().map(rules::exact_filter).collect() };
-        for result in client.ask_controller(&request).await?.filter_results {
+        for result in client.call_controller(&request).await?.filter_results {
             ClientError::check("deleting ACLs", result.error_code, result.error_message.as_deref())?;
             for acl in &result.matching_acls {
                 ClientError::check("deleting ACLs", acl.error_code, acl.error_message.as_deref())?;

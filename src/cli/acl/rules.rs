@@ -43,7 +43,7 @@ impl Resources {
         named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
     }
 
-    pub(in crate::cli) fn one_at_least(&self) -> Result<Vec<(ResourceType, &str)>, Failure> {
+    pub(in crate::cli) fn require_any(&self) -> Result<Vec<(ResourceType, &str)>, Failure> {
         let missing =
             || Failure::Usage("specify a resource: --topic, --group, --transactional-id or --cluster".to_owned());
         Some(self.all()).filter(|all| !all.is_empty()).ok_or_else(missing)
@@ -91,7 +91,7 @@ pub(in crate::cli) async fn fetch(client: &mut Client) -> Result<Vec<Acl>, Clien
         operation: ANY,
         permission_type: ANY,
     };
-    let response = client.ask(&request).await?;
+    let response = client.call_any(&request).await?;
     ClientError::check("listing ACLs", response.error_code, response.error_message.as_deref())?;
 
     let all = response.resources.iter().flat_map(|resource| {

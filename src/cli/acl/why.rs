@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::rules::{self, ALL, Resources};
 use crate::cli::client::{Client, ClientError};
-use crate::cli::cluster::{BROKER_RESOURCE, levels};
+use crate::cli::cluster::{BROKER_RESOURCE, fetch_cluster_versions};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
 use crate::cli::value;
 use crate::machine::access::{self, Acl, Acls, Operation, Permission, ResourceType};
@@ -42,13 +42,13 @@ pub struct Args {
 }
 
 /// The ACLs and settings that determine a broker's authorization decision for one principal.
-struct Rights {
+struct AuthorizerState {
     acls: Vec<Acl>,
     is_enforced: bool,
     is_super: bool,
 }
 
-struct Question<'a> {
+struct AccessRequest<'a> {
     principal: &'a str,
     host: Option<IpAddr>,
     operation: Operation,
@@ -56,21 +56,21 @@ struct Question<'a> {
     name: &'a str,
 }
 
-impl Question<'_> {
-    fn deciding(&self, among: impl IntoIterator<Item = Acl>) -> Option<Acl> {
+impl AccessRequest<'_> {
+    fn deciding_acl(&self, among: impl IntoIterator<Item = Acl>) -> Option<Acl> {
         let mut acls = Acls::default();
         among.into_iter().for_each(|acl| _ = acls.insert(acl));
         let client =
             access::Client { principal: self.principal, address: self.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()) };
-        acls.deciding(client, self.operation, self.kind, self.name).cloned()
+        acls.deciding_acl(client, self.operation, self.kind, self.name).cloned()
     }
 
     /// Evaluates the request and returns the decision as text and as JSON.
-    fn answer(&self, rights: &Rights) -> (String, Value) {
+    fn evaluate(&self, rights: &AuthorizerState) -> (String, Value) {
         let Self { principal, operation, kind, name, .. } = self;
         let (counted, by_host): (Vec<&Acl>, Vec<&Acl>) =
             rights.acls.iter().partition(|it| self.host.is_some() || it.host == ALL);
-        let rule = self.deciding(counted.into_iter().cloned()).filter(|_| !rights.is_super);
+        let rule = self.deciding_acl(counted.into_iter().cloned()).filter(|_| !rights.is_super);
         let (allows, reason, why) = match &rule {
             _ if rights.is_super => (true, "super_user", format!("{principal} is a super user")),
             Some(acl) => (acl.permission == Permission::Allow, "acl", format!("the ACL `{acl}` applies")),
@@ -89,7 +89,7 @@ impl Question<'_> {
 
         let may = if is_allowed { "may" } else { "may not" };
         let mut text = format!("{}: {principal} {may} {operation} {kind} {name:?}: {why}\n", verdict(is_allowed));
-        let could_decide = |acl: &&Acl| self.deciding([Acl { host: ALL.to_owned(), ..(*acl).clone() }]).is_some();
+        let could_decide = |acl: &&Acl| self.deciding_acl([Acl { host: ALL.to_owned(), ..(*acl).clone() }]).is_some();
         let by_host: Vec<&Acl> = by_host.into_iter().filter(|_| !rights.is_super).filter(could_decide).collect();
         text.extend(by_host.iter().map(|acl| format!("  not evaluated without --host: `{acl}`\n")));
         let told = json!({
@@ -102,18 +102,18 @@ impl Question<'_> {
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
-    let (resources, mut connect) = (args.resources.one_at_least()?, args.connect.clone());
+    let (resources, mut connect) = (args.resources.require_any()?, args.connect.clone());
     let profile = connect.login.profile().map_err(Failure::Usage)?;
     let user = args.principal.clone().or_else(|| connect.login.take_subject(&profile));
     let user =
         user.ok_or_else(|| Failure::Usage("specify the user to check with --user or --principal".to_owned()))?;
     let principal = &format!("User:{user}");
-    let rights = rights(&mut connect.client_by(&profile).await?, principal).await?;
+    let rights = fetch_authorizer_state(&mut connect.client_with_profile(&profile).await?, principal).await?;
 
     let mut answers = Vec::new();
     for (kind, name) in resources {
-        let question = |&operation| Question { principal, host: args.host, operation, kind, name };
-        answers.extend(args.operation.iter().map(question).map(|question| question.answer(&rights)));
+        let question = |&operation| AccessRequest { principal, host: args.host, operation, kind, name };
+        answers.extend(args.operation.iter().map(question).map(|question| question.evaluate(&rights)));
     }
     let (texts, told): (String, Vec<Value>) = answers.into_iter().unzip();
     match args.format {
@@ -122,10 +122,10 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     }
 }
 
-async fn rights(client: &mut Client, principal: &str) -> Result<Rights, ClientError> {
+async fn fetch_authorizer_state(client: &mut Client, principal: &str) -> Result<AuthorizerState, ClientError> {
     let acls = match rules::fetch(client).await {
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {
-            return Ok(Rights { acls: Vec::new(), is_enforced: false, is_super: false });
+            return Ok(AuthorizerState { acls: Vec::new(), is_enforced: false, is_super: false });
         }
         acls => acls?,
     };
@@ -137,7 +137,7 @@ async fn rights(client: &mut Client, principal: &str) -> Result<Rights, ClientEr
         configuration_keys: Some(vec![key.into()]),
     };
     let resources = vec![resource(String::new(), ENFORCE), resource(broker.to_string(), SUPER_USERS)];
-    let results = client.ask_broker(broker, &DescribeConfigsRequest { resources, ..Default::default() }).await?.results;
+    let results = client.call_broker(broker, &DescribeConfigsRequest { resources, ..Default::default() }).await?.results;
     for result in &results {
         ClientError::check("reading the brokers' configuration", result.error_code, result.error_message.as_deref())?;
     }
@@ -146,7 +146,7 @@ async fn rights(client: &mut Client, principal: &str) -> Result<Rights, ClientEr
         results.iter().flat_map(|it| &it.configs).find(|it| it.name == key).and_then(|it| it.value.as_deref())
     };
     // Apache Kafka has no enforcement setting: a Kafka broker that can list ACLs also enforces them.
-    let is_enforced = value(ENFORCE) == Some("true") || levels(client).await?.is_none();
+    let is_enforced = value(ENFORCE) == Some("true") || fetch_cluster_versions(client).await?.is_none();
     let is_super = value(SUPER_USERS).is_some_and(|users| users.split(';').any(|user| user.trim() == principal));
-    Ok(Rights { acls, is_enforced, is_super })
+    Ok(AuthorizerState { acls, is_enforced, is_super })
 }

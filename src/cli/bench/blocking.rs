@@ -14,7 +14,7 @@ use crate::sync::Mutex;
 const READ_BYTES: usize = 4096;
 
 /// One thread's half of a blocking connection.
-pub(super) struct Blocking {
+pub(super) struct BlockingStream {
     socket: TcpStream,
     /// The TLS state. This lock is never held during blocking socket I/O.
     tls: Option<Arc<Mutex<ClientConnection>>>,
@@ -22,7 +22,7 @@ pub(super) struct Blocking {
     encrypted: Vec<u8>,
 }
 
-impl Blocking {
+impl BlockingStream {
     /// Detaches a stream from the tokio runtime and makes it blocking.
     pub(super) fn new(stream: Stream) -> Result<Self, Failure> {
         let (socket, tls, encrypted) = match stream {
@@ -55,7 +55,7 @@ impl Blocking {
     }
 }
 
-impl Read for Blocking {
+impl Read for BlockingStream {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &self.tls else { return self.socket.read(into) };
         loop {
@@ -81,7 +81,7 @@ impl Read for Blocking {
     }
 }
 
-impl Write for Blocking {
+impl Write for BlockingStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(tls) = &self.tls else { return self.socket.write(bytes) };
         self.encrypted.clear();

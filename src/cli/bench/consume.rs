@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use super::meter::{Meter, Timing, histogram, record, watch};
-use super::setup::{Share, runtime, shares, start, threads};
+use super::meter::{Meter, TimingArgs, histogram, record, watch};
+use super::setup::{PartitionAssignment, runtime, assign_partitions, start, threads};
 use crate::cli::client::{Batches, Connection};
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::value;
@@ -50,21 +50,21 @@ pub struct Args {
     #[arg(long, value_parser = value::number(1, usize::MAX))]
     threads: Option<usize>,
     #[command(flatten)]
-    timing: Timing,
+    timing: TimingArgs,
     #[command(flatten)]
     connect: Connect,
 }
 
 /// The topic and partitions that one connection reads.
-pub(super) struct Reading {
-    pub(super) share: Share,
+pub(super) struct FetchTarget {
+    pub(super) share: PartitionAssignment,
     pub(super) topic: String,
     pub(super) topic_id: TopicId,
     pub(super) timeout: Duration,
 }
 
 struct Job {
-    reading: Reading,
+    reading: FetchTarget,
     fetch_bytes: i32,
     meter: Arc<Meter>,
 }
@@ -74,13 +74,13 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let (topic, shares) = runtime()?.block_on(async {
         let mut client = args.connect.client().await?;
         let topic = client.topic(&args.topic, false).await?;
-        let shares = shares(&client, &topic, args.partitions.unwrap_or(i32::MAX), connections)?;
+        let shares = assign_partitions(&client, &topic, args.partitions.unwrap_or(i32::MAX), connections)?;
         Ok::<_, Failure>((topic, shares))
     })?;
 
     let meter = Arc::new(Meter::default());
     let job = |share| Job {
-        reading: Reading { share, topic: args.topic.clone(), topic_id: topic.topic_id, timeout: args.connect.timeout },
+        reading: FetchTarget { share, topic: args.topic.clone(), topic_id: topic.topic_id, timeout: args.connect.timeout },
         fetch_bytes: args.fetch_bytes,
         meter: Arc::clone(&meter),
     };
@@ -105,11 +105,11 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
     }
 
     let mut times = histogram();
-    while job.meter.runs() {
+    while job.meter.is_running() {
         let request = request(reading, &cursors, job.fetch_bytes);
         let asked = Instant::now();
         let response = connection.call(&request, reading.timeout).await?;
-        if job.meter.measures() {
+        if job.meter.is_measuring() {
             record(&mut times, asked.elapsed());
         }
         if response.error_code.is_error() {
@@ -188,7 +188,7 @@ impl Cursor {
     }
 }
 
-pub(super) fn request(reading: &Reading, cursors: &[Cursor], fetch_bytes: i32) -> FetchRequest {
+pub(super) fn request(reading: &FetchTarget, cursors: &[Cursor], fetch_bytes: i32) -> FetchRequest {
     let partition = |cursor: &Cursor| FetchPartition {
         partition: cursor.partition,
         fetch_offset: cursor.next,
@@ -211,7 +211,7 @@ pub(super) fn request(reading: &Reading, cursors: &[Cursor], fetch_bytes: i32) -
 /// Returns the start or end offset of a partition, as selected by `timestamp`.
 pub(super) async fn offset_of(
     connection: &mut Connection,
-    reading: &Reading,
+    reading: &FetchTarget,
     partition: i32,
     timestamp: i64,
 ) -> Result<i64, Failure> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cli::connect::{Failure, Format, print_json, print_text, seconds};
-use crate::cli::host::probe::{self, Bounds, Speed, Syncs};
+use crate::cli::host::probe::{self, Bounds, Speed, SyncLatencies};
 use crate::cli::host::{Volume, in_units};
 use crate::cli::value;
 
@@ -90,12 +90,12 @@ fn speed_json(speed: Speed) -> Value {
     json!({"bytes": speed.bytes, "seconds": speed.time.as_secs_f64(), "mb_per_second": speed.megabytes_per_second()})
 }
 
-fn syncs_text(syncs: &Syncs) -> String {
+fn syncs_text(syncs: &SyncLatencies) -> String {
     let [p50, p99, max] = [50, 99, 100].map(|percent| syncs.ms(percent));
     format!("{:.0} syncs/s, p50 {p50:.2} ms, p99 {p99:.2} ms, max {max:.2} ms", syncs.per_second())
 }
 
-fn syncs_json(syncs: &Syncs, threads: u16) -> Value {
+fn syncs_json(syncs: &SyncLatencies, threads: u16) -> Value {
     json!({"threads": threads, "syncs": syncs.count(), "per_second": syncs.per_second(),
            "p50_ms": syncs.ms(50), "p99_ms": syncs.ms(99), "max_ms": syncs.ms(100)})
 }

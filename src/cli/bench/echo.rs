@@ -11,10 +11,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::blocking::Blocking;
-use super::frame::{ProduceFrames, Shape};
-use super::latency::{Lane, Pace, start};
-use super::meter::{Meter, Timing, watch};
+use super::blocking::BlockingStream;
+use super::frame::{ProduceFrames, ProduceParams};
+use super::latency::{ProducerConnection, FixedRateArgs, start};
+use super::meter::{Meter, TimingArgs, watch};
 use super::noise::Noise;
 use super::produce::seed;
 use super::schedule::Schedule;
@@ -26,7 +26,7 @@ use crate::cli::value;
 use crate::protocol::api::ApiKey;
 
 /// The size of an echo response, which matches the size of a Produce response.
-const ANSWER_BYTES: usize = 64;
+const RESPONSE_BYTES: usize = 64;
 
 /// Measure the baseline latency of this machine.
 ///
@@ -42,9 +42,9 @@ pub struct Args {
     #[arg(long = "connect", value_name = "HOST:PORT", value_parser = value::address)]
     connect_to: Option<String>,
     #[command(flatten)]
-    pace: Pace,
+    pace: FixedRateArgs,
     #[command(flatten)]
-    timing: Timing,
+    timing: TimingArgs,
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
@@ -105,9 +105,9 @@ impl Drop for Server {
     }
 }
 
-async fn open(args: &Args, server: &str) -> Result<Vec<Lane>, Failure> {
+async fn open(args: &Args, server: &str) -> Result<Vec<ProducerConnection>, Failure> {
     let connect = |source| ClientError::Connect { broker: server.to_owned(), source };
-    let shape = Shape {
+    let shape = ProduceParams {
         topic: "ottla-bench",
         version: newest(ApiKey::Produce),
         acks: -1,
@@ -122,8 +122,8 @@ async fn open(args: &Args, server: &str) -> Result<Vec<Lane>, Failure> {
         stream.set_nodelay(true).map_err(connect)?;
         let frames = ProduceFrames::new(&shape, &[0], Noise::new(seed() ^ u64::from(at)))
             .map_err(|source| ClientError::Encode { broker: server.to_owned(), source })?;
-        lanes.push(Lane {
-            stream: Blocking::new(Stream::Plain(stream))?,
+        lanes.push(ProducerConnection {
+            stream: BlockingStream::new(Stream::Plain(stream))?,
             broker: server.to_owned(),
             frames,
             version: shape.version,
@@ -139,16 +139,16 @@ async fn serve(address: &str) -> Result<(), Failure> {
     let mut connections = JoinSet::new();
     loop {
         let (stream, _) = listener.accept().await.map_err(io)?;
-        connections.spawn(answer(stream));
+        connections.spawn(serve_connection(stream));
         while connections.try_join_next().is_some() {}
     }
 }
 
 /// Responds to every frame with a fixed-size frame that starts with the request's correlation id.
-async fn answer(mut stream: TcpStream) {
+async fn serve_connection(mut stream: TcpStream) {
     let _ = stream.set_nodelay(true);
-    let mut reply = BytesMut::zeroed(4 + ANSWER_BYTES);
-    reply[..4].copy_from_slice(&u32::try_from(ANSWER_BYTES).expect("a small number").to_be_bytes());
+    let mut reply = BytesMut::zeroed(4 + RESPONSE_BYTES);
+    reply[..4].copy_from_slice(&u32::try_from(RESPONSE_BYTES).expect("a small number").to_be_bytes());
     let mut spare = None;
     // The loop ends when the client disconnects or sends an invalid frame.
     while let Ok(Some(frame)) = read_frame(&mut stream, spare.take()).await {

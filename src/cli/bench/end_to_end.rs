@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-use super::consume::{self, Cursor, LAST, Reading};
+use super::consume::{self, Cursor, LAST, FetchTarget};
 use super::meter::{Meter, Worker, histogram, record};
 use super::schedule::Schedule;
 use super::setup::runtime;
@@ -18,23 +18,23 @@ use crate::cli::connect::Failure;
 /// The maximum fetch size. The records in this benchmark are small.
 const FETCH_BYTES: i32 = 1 << 20;
 /// A grace period: a record scheduled less than this long before the end of the run may not have been sent.
-const SENDING: Duration = Duration::from_millis(100);
+const SEND_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 /// A consumer that reads the partitions of one producer connection.
-pub(super) struct Arrivals {
-    pub(super) reading: Reading,
+pub(super) struct LatencyConsumer {
+    pub(super) reading: FetchTarget,
     /// The index of the producer connection.
     pub(super) lane: u64,
     /// The end offsets of the partitions before the run, in the order in which the producer writes to them.
     pub(super) from: Vec<i64>,
 }
 
-impl Arrivals {
+impl LatencyConsumer {
     /// Creates the consumer for connection `lane`. Call this before the connection starts producing.
     ///
     /// # Errors
     /// Fails if the end offsets of the partitions cannot be fetched.
-    pub(super) async fn open(reading: Reading, lane: u64) -> Result<Self, Failure> {
+    pub(super) async fn open(reading: FetchTarget, lane: u64) -> Result<Self, Failure> {
         let mut connection = Connection::open(&reading.share.broker, reading.timeout).await?;
         let mut from = Vec::new();
         for partition in &reading.share.partitions {
@@ -63,7 +63,7 @@ impl Arrivals {
             schedule.due(lane, round * number(from.len()) + number(at))
         };
 
-        while meter.runs() {
+        while meter.is_running() {
             let request = consume::request(&reading, &cursors, FETCH_BYTES);
             let response = connection.call(&request, reading.timeout).await?;
             let now = Instant::now();
@@ -82,7 +82,7 @@ impl Arrivals {
                 let before = cursors[at].next();
                 cursors[at].check(data, &mut 0, &mut 0)?;
                 for offset in before..cursors[at].next() {
-                    if meter.measures() {
+                    if meter.is_measuring() {
                         record(&mut times, now.saturating_duration_since(due(at, offset)));
                     }
                 }
@@ -93,7 +93,7 @@ impl Arrivals {
         let stopped = meter.stopped().unwrap_or_else(Instant::now);
         for (at, cursor) in cursors.iter().enumerate() {
             let late = (cursor.next()..).map(|offset| stopped.saturating_duration_since(due(at, offset)));
-            late.take_while(|late| *late > SENDING).for_each(|late| record(&mut times, late));
+            late.take_while(|late| *late > SEND_GRACE_PERIOD).for_each(|late| record(&mut times, late));
         }
         Ok(times)
     }

@@ -24,7 +24,7 @@ const BASE_SEQUENCE: usize = 53;
 
 /// The parameters of one connection's Produce requests.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shape<'a> {
+pub(super) struct ProduceParams<'a> {
     pub(super) topic: &'a str,
     pub(super) version: i16,
     pub(super) acks: i16,
@@ -58,7 +58,7 @@ impl ProduceFrames {
     ///
     /// # Errors
     /// Fails if the request cannot be encoded in the given version.
-    pub(super) fn new(shape: &Shape<'_>, partitions: &[i32], noise: Noise) -> Result<Self, EncodeError> {
+    pub(super) fn new(shape: &ProduceParams<'_>, partitions: &[i32], noise: Noise) -> Result<Self, EncodeError> {
         let batch = empty_batch(shape);
         let frame_of = |partition| encode(shape, partition, &batch);
         let frame = frame_of(partitions[0])?;
@@ -112,7 +112,7 @@ impl ProduceFrames {
 }
 
 /// Builds a batch of the given shape whose record values are all zeros.
-fn empty_batch(shape: &Shape<'_>) -> Bytes {
+fn empty_batch(shape: &ProduceParams<'_>) -> Bytes {
     let value = vec![0; shape.record_bytes];
     let mut builder = BatchBuilder::new(Compression::None);
     if let Some((id, epoch)) = shape.producer {
@@ -131,7 +131,7 @@ fn empty_batch(shape: &Shape<'_>) -> Bytes {
     }
 }
 
-fn encode(shape: &Shape<'_>, partition: i32, batch: &Bytes) -> Result<Vec<u8>, EncodeError> {
+fn encode(shape: &ProduceParams<'_>, partition: i32, batch: &Bytes) -> Result<Vec<u8>, EncodeError> {
     let data = PartitionProduceData { index: partition, records: Some(Records::from(batch.clone())) };
     let request = ProduceRequest {
         transactional_id: None,
@@ -167,8 +167,8 @@ mod tests {
     use crate::protocol::header::RequestHeader;
     use crate::protocol::record_check::check_client_batch;
 
-    fn shape(record_bytes: usize, producer: Option<(i64, i16)>) -> Shape<'static> {
-        Shape { topic: "bench", version: 9, acks: -1, timeout_ms: 1000, record_bytes, batch_bytes: 4096, producer }
+    fn shape(record_bytes: usize, producer: Option<(i64, i16)>) -> ProduceParams<'static> {
+        ProduceParams { topic: "bench", version: 9, acks: -1, timeout_ms: 1000, record_bytes, batch_bytes: 4096, producer }
     }
 
     #[test]

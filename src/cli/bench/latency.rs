@@ -13,15 +13,15 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use super::blocking::Blocking;
-use super::consume::Reading;
-use super::end_to_end::Arrivals;
-use super::frame::{ProduceFrames, Shape};
-use super::meter::{Meter, Timing, Worker, histogram, record, watch};
+use super::blocking::BlockingStream;
+use super::consume::FetchTarget;
+use super::end_to_end::LatencyConsumer;
+use super::frame::{ProduceFrames, ProduceParams};
+use super::meter::{Meter, TimingArgs, Worker, histogram, record, watch};
 use super::noise::Noise;
 use super::produce::{check_produced, seed};
 use super::schedule::Schedule;
-use super::setup::{Topic, runtime, shares};
+use super::setup::{TopicArgs, runtime, assign_partitions};
 use crate::cli::client::{ClientError, Connection};
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::host::now_ms;
@@ -31,7 +31,7 @@ use crate::protocol::frame::{SIZE_BYTES, response_size};
 use crate::protocol::messages::ProduceRequest;
 
 /// An upper bound on the size of a Produce response.
-const ANSWER_MAX_BYTES: usize = 1 << 20;
+const RESPONSE_MAX_BYTES: usize = 1 << 20;
 
 /// Measure produce latency at a fixed rate.
 ///
@@ -41,9 +41,9 @@ const ANSWER_MAX_BYTES: usize = 1 << 20;
 ottla bench echo --rate 5000 --connections 4      # the baseline latency of the machine")]
 pub struct Args {
     #[command(flatten)]
-    topic: Topic,
+    topic: TopicArgs,
     #[command(flatten)]
-    pace: Pace,
+    pace: FixedRateArgs,
     /// The required acknowledgments: all, or 1 (the leader only).
     #[arg(long, default_value = "all", value_parser = acks, allow_hyphen_values = true)]
     acks: i16,
@@ -51,14 +51,14 @@ pub struct Args {
     #[arg(long)]
     end_to_end: bool,
     #[command(flatten)]
-    timing: Timing,
+    timing: TimingArgs,
     #[command(flatten)]
     connect: Connect,
 }
 
 /// The record rate, record size and connection count of a fixed-rate benchmark.
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Pace {
+pub(super) struct FixedRateArgs {
     /// The number of records per second, across all connections.
     #[arg(long, default_value_t = 1000, value_parser = value::number(1, 10_000_000_u32))]
     pub(super) rate: u32,
@@ -71,15 +71,15 @@ pub(super) struct Pace {
 }
 
 /// One producer connection of a fixed-rate benchmark.
-pub(super) struct Lane {
+pub(super) struct ProducerConnection {
     pub(super) broker: String,
-    pub(super) stream: Blocking,
+    pub(super) stream: BlockingStream,
     pub(super) frames: ProduceFrames,
     pub(super) version: i16,
 }
 
 /// A function that validates a response. Its arguments are the frame, the API version, the expected correlation id and the broker address.
-pub(super) type Check = fn(Bytes, i16, i32, &str) -> Result<(), Failure>;
+pub(super) type ResponseCheck = fn(Bytes, i16, i32, &str) -> Result<(), Failure>;
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     if args.acks == 0 {
@@ -102,17 +102,17 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     measured.print("latency", &settings, args.timing.format)
 }
 
-async fn open(args: &Args) -> Result<(Vec<Lane>, Vec<Arrivals>), Failure> {
+async fn open(args: &Args) -> Result<(Vec<ProducerConnection>, Vec<LatencyConsumer>), Failure> {
     let mut client = args.connect.client().await?;
     let topic = args.topic.ready(&mut client).await?;
     let timeout = args.connect.timeout;
 
     let (mut lanes, mut arrivals) = (Vec::new(), Vec::new());
-    let shares = shares(&client, &topic, args.topic.partitions, args.pace.connections as usize)?;
+    let shares = assign_partitions(&client, &topic, args.topic.partitions, args.pace.connections as usize)?;
     for (at, share) in shares.into_iter().enumerate() {
         let connection = Connection::open(&share.broker, timeout).await?;
         let (stream, version) = connection.into_stream::<ProduceRequest>()?;
-        let shape = Shape {
+        let shape = ProduceParams {
             topic: &args.topic.topic,
             version,
             acks: args.acks,
@@ -124,11 +124,11 @@ async fn open(args: &Args) -> Result<(Vec<Lane>, Vec<Arrivals>), Failure> {
         let noise = Noise::new(seed() ^ u64::try_from(at).expect("a connection index fits in u64"));
         let frames = ProduceFrames::new(&shape, &share.partitions, noise)
             .map_err(|source| ClientError::Encode { broker: share.broker.address.clone(), source })?;
-        lanes.push(Lane { stream: Blocking::new(stream)?, broker: share.broker.address.clone(), frames, version });
+        lanes.push(ProducerConnection { stream: BlockingStream::new(stream)?, broker: share.broker.address.clone(), frames, version });
         if args.end_to_end {
-            let reading = Reading { share, topic: args.topic.topic.clone(), topic_id: topic.topic_id, timeout };
+            let reading = FetchTarget { share, topic: args.topic.topic.clone(), topic_id: topic.topic_id, timeout };
             let lane = u64::try_from(at).expect("a connection index fits in u64");
-            arrivals.push(Arrivals::open(reading, lane).await?);
+            arrivals.push(LatencyConsumer::open(reading, lane).await?);
         }
     }
     Ok((lanes, arrivals))
@@ -136,10 +136,10 @@ async fn open(args: &Args) -> Result<(Vec<Lane>, Vec<Arrivals>), Failure> {
 
 /// Starts one sender thread for all connections, and one receiver thread per connection.
 pub(super) fn start(
-    lanes: Vec<Lane>,
+    lanes: Vec<ProducerConnection>,
     schedule: Schedule,
     meter: &Arc<Meter>,
-    check: Check,
+    check: ResponseCheck,
     times_answers: bool,
 ) -> Result<Vec<Worker>, Failure> {
     let io = |source| Failure::Io { what: "starting a thread", source };
@@ -169,13 +169,13 @@ pub(super) fn start(
 }
 
 fn send_all(
-    mut lanes: Vec<(Lane, Arc<AtomicU64>)>,
+    mut lanes: Vec<(ProducerConnection, Arc<AtomicU64>)>,
     schedule: Schedule,
     meter: &Meter,
 ) -> Result<Histogram<u64>, Failure> {
-    sharpen_timer();
+    reduce_timer_slack();
     let mut number = 0;
-    while meter.runs() {
+    while meter.is_running() {
         for (at, (lane, sent)) in (0..).zip(&mut lanes) {
             let early = schedule.due(at, number).saturating_duration_since(Instant::now());
             if !early.is_zero() {
@@ -197,7 +197,7 @@ fn send_all(
 }
 
 /// Reduces this thread's timer slack so that sleeps end on time. By default the kernel may add 50 microseconds. Errors are ignored.
-fn sharpen_timer() {
+fn reduce_timer_slack() {
     let thread = fs::read_link("/proc/thread-self").ok();
     if let Some(id) = thread.as_deref().and_then(|path| path.file_name()?.to_str()) {
         let _ = fs::write(format!("/proc/{id}/timerslack_ns"), "1");
@@ -206,7 +206,7 @@ fn sharpen_timer() {
 
 /// Receives the responses of one connection.
 struct Receiver {
-    stream: Blocking,
+    stream: BlockingStream,
     broker: String,
     version: i16,
     lane: u64,
@@ -214,7 +214,7 @@ struct Receiver {
     sent: Arc<AtomicU64>,
     bytes: u64,
     meter: Arc<Meter>,
-    check: Check,
+    check: ResponseCheck,
     /// Whether this receiver records latencies. If false, an end-to-end consumer records them.
     times_answers: bool,
 }
@@ -228,7 +228,7 @@ impl Receiver {
             // Correlation ids increase by one per record, and wrap around.
             let expected = i32::from_be_bytes(u32::try_from(answered & 0xffff_ffff).expect("masked").to_be_bytes());
             (self.check)(frame, self.version, expected, &self.broker)?;
-            if self.times_answers && self.meter.measures() {
+            if self.times_answers && self.meter.is_measuring() {
                 record(&mut times, now.saturating_duration_since(self.schedule.due(self.lane, answered)));
             }
             self.meter.count(1, self.bytes);
@@ -251,7 +251,7 @@ impl Receiver {
             return self.ended(source);
         }
         let size = response_size(front).map_err(|source| ClientError::Frame { broker: self.broker.clone(), source })?;
-        if size > ANSWER_MAX_BYTES {
+        if size > RESPONSE_MAX_BYTES {
             let problem = format!("the Produce response is too large: {size} bytes");
             return Err(Failure::Data { what: self.broker.clone(), problem });
         }
@@ -264,7 +264,7 @@ impl Receiver {
 
     fn ended(&self, source: std::io::Error) -> Result<Option<Bytes>, Failure> {
         match source.kind() {
-            _ if !self.meter.runs() => Ok(None),
+            _ if !self.meter.is_running() => Ok(None),
             ErrorKind::UnexpectedEof => {
                 let api = crate::protocol::api::ApiKey::Produce;
                 Err(ClientError::Closed { broker: self.broker.clone(), api }.into())

@@ -22,13 +22,13 @@ const MEASURING: u8 = 1;
 const STOPPING: u8 = 2;
 
 /// The interval at which the monitor polls the workers.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The largest latency that a histogram records. Longer latencies are clamped to it.
 const HISTOGRAM_MAX_NS: u64 = 600_000_000_000;
 
 /// The duration and reporting flags that the benchmarks share.
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Timing {
+pub(super) struct TimingArgs {
     /// The duration of the measurement.
     #[arg(long, value_name = "SECONDS", default_value = "20", value_parser = seconds)]
     pub(super) seconds: Duration,
@@ -78,12 +78,12 @@ impl Meter {
     }
 
     /// Returns whether the workers should keep running.
-    pub(super) fn runs(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         self.phase.load(Ordering::Relaxed) != STOPPING
     }
 
     /// Returns whether latencies should be recorded, which is the case between the warm-up and the end of the run.
-    pub(super) fn measures(&self) -> bool {
+    pub(super) fn is_measuring(&self) -> bool {
         self.phase.load(Ordering::Relaxed) == MEASURING
     }
 
@@ -133,9 +133,9 @@ pub(super) type Worker = JoinHandle<Result<Histogram<u64>, Failure>>;
 pub(super) fn watch(
     meter: &Arc<Meter>,
     workers: Vec<Worker>,
-    timing: &Timing,
+    timing: &TimingArgs,
     connect: &Connect,
-) -> Result<Measured, Failure> {
+) -> Result<BenchResult, Failure> {
     let proc_error = |source| Failure::Io { what: "reading process statistics from /proc", source };
     let begin = meter.sample(&timing.broker_pid).map_err(proc_error)?;
     let mut progress = Progress { last: begin, moved: begin, second: 0, timing, patience: connect.timeout };
@@ -153,7 +153,7 @@ pub(super) fn watch(
         times.add(own).expect("all histograms have the same bounds");
     }
     let rss_anon = timing.broker_pid.iter().map(|pid| proc::rss_anon(*pid)).sum::<io::Result<u64>>();
-    Ok(Measured { from, to, times, rss_anon: rss_anon.map_err(proc_error)?, brokers: timing.broker_pid.len() })
+    Ok(BenchResult { from, to, times, rss_anon: rss_anon.map_err(proc_error)?, brokers: timing.broker_pid.len() })
 }
 
 /// Prints a progress line each second, and fails if no response has arrived for `patience`.
@@ -161,14 +161,14 @@ struct Progress<'a> {
     last: Sample,
     moved: Sample,
     second: u64,
-    timing: &'a Timing,
+    timing: &'a TimingArgs,
     patience: Duration,
 }
 
 impl Progress<'_> {
     fn until(&mut self, meter: &Meter, workers: &[Worker], end: Instant, phase: &str) -> Result<(), Failure> {
         while Instant::now() < end {
-            thread::sleep(LOOK.min(end.saturating_duration_since(Instant::now())));
+            thread::sleep(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
             // A worker exits early only if it has failed. Joining it returns the error.
             if workers.iter().any(JoinHandle::is_finished) {
                 meter.stop();
@@ -229,7 +229,7 @@ fn float(count: u64) -> f64 {
 
 /// The result of a benchmark run.
 #[derive(Debug)]
-pub(super) struct Measured {
+pub(super) struct BenchResult {
     from: Sample,
     to: Sample,
     times: Histogram<u64>,
@@ -237,7 +237,7 @@ pub(super) struct Measured {
     brokers: usize,
 }
 
-impl Measured {
+impl BenchResult {
     /// Prints the result. The JSON format also includes the benchmark's settings.
     ///
     /// # Errors

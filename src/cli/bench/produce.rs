@@ -9,10 +9,10 @@ use hdrhistogram::Histogram;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::frame::{ProduceFrames, Shape};
-use super::meter::{Meter, Timing, histogram, record, watch};
+use super::frame::{ProduceFrames, ProduceParams};
+use super::meter::{Meter, TimingArgs, histogram, record, watch};
 use super::noise::Noise;
-use super::setup::{Share, Topic, runtime, shares, start, threads};
+use super::setup::{PartitionAssignment, TopicArgs, runtime, assign_partitions, start, threads};
 use crate::cli::client::{ClientError, Connection, Stream, take_frame};
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::host::now_ms;
@@ -32,7 +32,7 @@ ottla bench produce --record-size 100 --batch-bytes 16384 --partitions 100 --con
 ottla bench produce --fresh --config retention.bytes=100663296 --config segment.bytes=25165824 --format json")]
 pub struct Args {
     #[command(flatten)]
-    topic: Topic,
+    topic: TopicArgs,
     /// The size of each record's value.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = value::number(1, 64_u32 << 20))]
     record_size: u32,
@@ -55,13 +55,13 @@ pub struct Args {
     #[arg(long, value_parser = value::number(1, usize::MAX))]
     threads: Option<usize>,
     #[command(flatten)]
-    timing: Timing,
+    timing: TimingArgs,
     #[command(flatten)]
     connect: Connect,
 }
 
 struct Job {
-    share: Share,
+    share: PartitionAssignment,
     settings: Settings,
     seed: u64,
     meter: Arc<Meter>,
@@ -84,7 +84,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let shares = runtime()?.block_on(async {
         let mut client = args.connect.client().await?;
         let topic = args.topic.ready(&mut client).await?;
-        shares(&client, &topic, args.topic.partitions, connections)
+        assign_partitions(&client, &topic, args.topic.partitions, connections)
     })?;
 
     let settings = Settings {
@@ -128,7 +128,7 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
     let mut connection = Connection::open(&job.share.broker, settings.timeout).await?;
     let producer = if settings.idempotent { Some(producer_id(&mut connection, settings.timeout).await?) } else { None };
     let (stream, version) = connection.into_stream::<ProduceRequest>()?;
-    let shape = Shape {
+    let shape = ProduceParams {
         topic: &settings.topic,
         version,
         acks: settings.acks,
@@ -141,7 +141,7 @@ async fn drive(job: Job) -> Result<Histogram<u64>, Failure> {
         .map_err(|source| ClientError::Encode { broker: job.share.broker.address.clone(), source })?;
 
     let (times, sent, buffer) = (histogram(), VecDeque::new(), BytesMut::with_capacity(READ_BYTES));
-    let mut load = Load { job: &job, stream, version, frames, sent, buffer, next_answer: 0, times };
+    let mut load = ProduceLoop { job: &job, stream, version, frames, sent, buffer, next_answer: 0, times };
     load.run().await?;
     Ok(load.times)
 }
@@ -161,7 +161,7 @@ async fn producer_id(connection: &mut Connection, timeout: Duration) -> Result<(
 }
 
 /// The state of one producing connection.
-struct Load<'a> {
+struct ProduceLoop<'a> {
     job: &'a Job,
     stream: Stream,
     version: i16,
@@ -173,13 +173,13 @@ struct Load<'a> {
     times: Histogram<u64>,
 }
 
-impl Load<'_> {
+impl ProduceLoop<'_> {
     async fn run(&mut self) -> Result<(), Failure> {
         let in_flight = self.job.settings.in_flight;
-        while self.job.meter.runs() {
+        while self.job.meter.is_running() {
             self.send().await?;
             if self.job.settings.acks == 0 {
-                self.answered(1);
+                self.count_responses(1);
             } else if self.sent.len() >= in_flight {
                 self.receive().await?;
             }
@@ -219,15 +219,15 @@ impl Load<'_> {
             self.check(frame)?;
             answers += 1;
             let Some(sent) = self.sent.pop_front() else { break };
-            if self.job.meter.measures() {
+            if self.job.meter.is_measuring() {
                 record(&mut self.times, now - sent);
             }
         }
-        self.answered(answers);
+        self.count_responses(answers);
         Ok(())
     }
 
-    fn answered(&self, answers: u64) {
+    fn count_responses(&self, answers: u64) {
         let number = |count: usize| u64::try_from(count).expect("a size fits 64 bits");
         for _ in 0..answers {
             self.job.meter.count(number(self.frames.records()), number(self.frames.batch_bytes()));

@@ -22,11 +22,11 @@ use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicCon
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
 /// How long to wait for the preferred replicas to become leaders.
-const SETTLED_WITHIN: Duration = Duration::from_secs(20);
+const PREFERRED_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The flags for the topic that a benchmark writes to.
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Topic {
+pub(super) struct TopicArgs {
     /// The topic. It is created if it does not exist.
     #[arg(long, default_value = "ottla-bench", value_parser = value::topic)]
     pub(super) topic: String,
@@ -44,7 +44,7 @@ pub(super) struct Topic {
     pub(super) fresh: bool,
 }
 
-impl Topic {
+impl TopicArgs {
     /// Creates the topic if it is missing, and waits for its leaders.
     pub(super) async fn ready(&self, client: &mut Client) -> Result<MetadataResponseTopic, Failure> {
         if self.fresh {
@@ -66,20 +66,20 @@ impl Topic {
             )));
         }
 
-        let topic = self.settled(client, topic).await?;
-        lead(client, &topic).await?;
+        let topic = self.wait_for_preferred_leaders(client, topic).await?;
+        wait_until_leaders_ready(client, &topic).await?;
         Ok(topic)
     }
 
     /// Waits until each partition is led by its preferred replica, if that replica's broker is up.
     ///
     /// Leadership moves back to the preferred replicas some time after an election, but a benchmark keeps using the leaders that it started with.
-    async fn settled(
+    async fn wait_for_preferred_leaders(
         &self,
         client: &mut Client,
         mut topic: MetadataResponseTopic,
     ) -> Result<MetadataResponseTopic, ClientError> {
-        let until = Instant::now() + SETTLED_WITHIN;
+        let until = Instant::now() + PREFERRED_LEADER_TIMEOUT;
         let settled = |client: &Client, topic: &MetadataResponseTopic| {
             topic.partitions.iter().all(|partition| match partition.replica_nodes.first() {
                 Some(preferred) if client.brokers().contains_key(preferred) => partition.leader_id == *preferred,
@@ -112,7 +112,7 @@ impl Topic {
 
         let until = Instant::now() + client.timeout();
         loop {
-            let response = client.ask_controller(&request).await?;
+            let response = client.call_controller(&request).await?;
             let Some(result) = response.topics.iter().find(|result| result.error_code.is_error()) else {
                 return Ok(());
             };
@@ -131,7 +131,7 @@ impl Topic {
 }
 
 /// Waits until the leaders of a new topic accept requests. Metadata may list a broker as leader before that broker knows about it.
-async fn lead(client: &mut Client, topic: &MetadataResponseTopic) -> Result<(), ClientError> {
+async fn wait_until_leaders_ready(client: &mut Client, topic: &MetadataResponseTopic) -> Result<(), ClientError> {
     let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
     let until = Instant::now() + client.timeout();
     loop {
@@ -148,19 +148,19 @@ fn refused(verb: &str, topic: &str, code: ErrorCode, message: Option<&str>) -> C
 
 /// The partitions assigned to one connection. They all have the same leader.
 #[derive(Clone, Debug)]
-pub(super) struct Share {
+pub(super) struct PartitionAssignment {
     /// The leader of the partitions.
     pub(super) broker: Endpoint,
     pub(super) partitions: Vec<i32>,
 }
 
 /// Assigns partitions to connections. Each partition gets at least one connection, and each connection goes to a single leader.
-pub(super) fn shares(
+pub(super) fn assign_partitions(
     client: &Client,
     topic: &MetadataResponseTopic,
     partitions: i32,
     connections: usize,
-) -> Result<Vec<Share>, Failure> {
+) -> Result<Vec<PartitionAssignment>, Failure> {
     let mut leaders: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     for partition in topic.partitions.iter().filter(|partition| partition.partition_index < partitions) {
         leaders.entry(partition.leader_id).or_default().push(partition.partition_index);
@@ -170,7 +170,7 @@ pub(super) fn shares(
         return Err(Failure::Usage(problem));
     }
 
-    let dealt = deal(leaders.values(), connections);
+    let dealt = distribute(leaders.values(), connections);
     let addresses: Vec<&String> = leaders.keys().filter_map(|leader| client.brokers().get(leader)).collect();
     if addresses.len() < leaders.len() {
         return Err(ClientError::NoLeader {
@@ -179,12 +179,12 @@ pub(super) fn shares(
         }
         .into());
     }
-    let share = |(leader, partitions): (usize, _)| Share { broker: client.endpoint(addresses[leader]), partitions };
+    let share = |(leader, partitions): (usize, _)| PartitionAssignment { broker: client.endpoint(addresses[leader]), partitions };
     Ok(dealt.into_iter().map(share).collect())
 }
 
 /// Returns, for each connection, the index of its leader and its partitions.
-pub(super) fn deal<'a>(
+pub(super) fn distribute<'a>(
     leaders: impl ExactSizeIterator<Item = &'a Vec<i32>>,
     connections: usize,
 ) -> Vec<(usize, Vec<i32>)> {
@@ -255,11 +255,11 @@ mod tests {
     #[test]
     fn every_partition_has_a_connection_and_every_connection_a_partition() {
         let one = [vec![0, 1, 2, 3, 4]];
-        assert_eq!(deal(one.iter(), 2), [(0, vec![0, 2, 4]), (0, vec![1, 3])]);
+        assert_eq!(distribute(one.iter(), 2), [(0, vec![0, 2, 4]), (0, vec![1, 3])]);
         let few = [vec![0, 1]];
-        assert_eq!(deal(few.iter(), 3), [(0, vec![0]), (0, vec![1]), (0, vec![0])]);
+        assert_eq!(distribute(few.iter(), 3), [(0, vec![0]), (0, vec![1]), (0, vec![0])]);
         let three = [vec![0, 3], vec![1, 4], vec![2]];
-        let dealt = deal(three.iter(), 4);
+        let dealt = distribute(three.iter(), 4);
         assert_eq!(dealt, [(0, vec![0]), (0, vec![3]), (1, vec![1, 4]), (2, vec![2])]);
     }
 }

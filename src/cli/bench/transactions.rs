@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use super::meter::{Meter, Timing, histogram, record, watch};
+use super::meter::{Meter, TimingArgs, histogram, record, watch};
 use super::noise::Noise;
 use super::produce::seed;
-use super::setup::{Topic, runtime, start, threads};
-use crate::cli::client::Transactor;
+use super::setup::{TopicArgs, runtime, start, threads};
+use crate::cli::client::TransactionManager;
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::host::now_ms;
 use crate::cli::produce::Sender;
@@ -35,7 +35,7 @@ Each response is one committed transaction. Latency is measured for EndTxn, afte
 The transactional ids are ottla-bench/TOPIC/0, ottla-bench/TOPIC/1 and so on.")]
 pub struct Args {
     #[command(flatten)]
-    topic: Topic,
+    topic: TopicArgs,
     /// The number of records per transaction. They are spread evenly over the partitions.
     #[arg(long, default_value_t = 100, value_parser = value::number(1, 10_000_000_u32))]
     records: u32,
@@ -49,7 +49,7 @@ pub struct Args {
     #[arg(long, value_name = "VERSION", default_value_t = 2, value_parser = value::number(1, 2_u8))]
     transaction_version: u8,
     #[command(flatten)]
-    timing: Timing,
+    timing: TimingArgs,
     #[command(flatten)]
     connect: Connect,
 }
@@ -61,7 +61,7 @@ impl Args {
 }
 
 /// The state shared by all producers.
-struct Load {
+struct TransactionBench {
     args: Args,
     topic: MetadataResponseTopic,
     is_v2: bool,
@@ -80,26 +80,26 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     measured.print("transactions", &settings, args.timing.format)
 }
 
-async fn prepare(args: &Args) -> Result<Load, Failure> {
+async fn prepare(args: &Args) -> Result<TransactionBench, Failure> {
     let mut client = args.connect.client().await?;
     let topic = args.topic.ready(&mut client).await?;
     let is_v2 = args.transaction_version == 2 && client.any().await?.has_transactions_v2();
     // The cluster creates its transaction coordinators for the first producer. Trigger that now, so that it is not measured.
-    Transactor::start(&mut client, &args.id(0), TRANSACTION_TIMEOUT, is_v2).await?;
-    Ok(Load { args: args.clone(), topic, is_v2, meter: Arc::default() })
+    TransactionManager::start(&mut client, &args.id(0), TRANSACTION_TIMEOUT, is_v2).await?;
+    Ok(TransactionBench { args: args.clone(), topic, is_v2, meter: Arc::default() })
 }
 
-async fn drive((load, number): (Arc<Load>, u16)) -> Result<Histogram<u64>, Failure> {
-    let Load { args, topic, is_v2, meter } = &*load;
+async fn drive((load, number): (Arc<TransactionBench>, u16)) -> Result<Histogram<u64>, Failure> {
+    let TransactionBench { args, topic, is_v2, meter } = &*load;
     let mut sender = Sender::new(args.connect.client().await?, topic.clone(), -1);
     sender.become_transactional(&args.id(number), TRANSACTION_TIMEOUT, *is_v2).await?;
     let (noise, value) = (Noise::new(seed() ^ u64::from(number)), vec![0; args.record_size]);
     let mut writer = Writer { sender, noise, value, partition: number.into() };
 
     let mut times = histogram();
-    while meter.runs() {
+    while meter.is_running() {
         let bytes = writer.write(args.records, args.topic.partitions).await?;
-        let (asked, counts) = (Instant::now(), meter.measures());
+        let (asked, counts) = (Instant::now(), meter.is_measuring());
         writer.sender.commit().await?;
         if counts {
             record(&mut times, asked.elapsed());

@@ -61,7 +61,7 @@ impl Batches {
         self.next_offset
     }
 
-    fn take(&mut self) -> Result<Option<(BatchHeader, Bytes)>, BatchesError> {
+    fn next_batch(&mut self) -> Result<Option<(BatchHeader, Bytes)>, BatchesError> {
         let Some(front) = self.records.first_chunk::<LENGTH_OVERHEAD>() else { return Ok(None) };
         let [_, _, _, _, _, _, _, _, length @ ..] = front;
         let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
@@ -93,7 +93,7 @@ impl Iterator for Batches {
     type Item = Result<(BatchHeader, Bytes), BatchesError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let taken = self.take();
+        let taken = self.next_batch();
         if taken.is_err() {
             self.records.clear();
         }

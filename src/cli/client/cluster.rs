@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::connection::{Connection, Endpoint, Shortcut};
+use super::connection::{Connection, Endpoint, LocalRoute};
 use super::credentials::Credentials;
 use super::error::ClientError;
 use crate::protocol::api::ApiKey;
@@ -22,7 +22,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct Client {
     bootstrap: Vec<String>,
     credentials: Credentials,
-    shortcut: Option<Shortcut>,
+    shortcut: Option<LocalRoute>,
     timeout: Duration,
     /// The connection for requests that any broker can handle, initially to a bootstrap broker.
     first: Connection,
@@ -53,7 +53,7 @@ impl Client {
     /// Fails if no broker responds, or if a broker rejects the client.
     pub async fn connect_by(
         bootstrap: &[String],
-        shortcut: Option<Shortcut>,
+        shortcut: Option<LocalRoute>,
         credentials: Credentials,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
@@ -150,7 +150,7 @@ impl Client {
             api: ApiKey::Metadata,
             what: format!("broker {id}"),
         })?;
-        let opened = Connection::open_by(&self.endpoint(address), self.shortcut.as_ref(), self.timeout).await?;
+        let opened = Connection::open_via(&self.endpoint(address), self.shortcut.as_ref(), self.timeout).await?;
         Ok(opened.limited_to(self.version_limits))
     }
 
@@ -158,7 +158,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no response arrives. The caller must check the error codes in the response.
-    pub async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+    pub async fn call_any<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         let timeout = self.timeout;
         self.any().await?.call(request, timeout).await
     }
@@ -167,18 +167,18 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no response arrives. The caller must check the error codes in the response.
-    pub async fn ask_controller<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+    pub async fn call_controller<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         if !self.brokers.contains_key(&self.controller) {
-            return self.ask(request).await;
+            return self.call_any(request).await;
         }
-        self.ask_broker(self.controller, request).await
+        self.call_broker(self.controller, request).await
     }
 
     /// Sends a request to the given broker and returns the response.
     ///
     /// # Errors
     /// Fails if no response arrives. The caller must check the error codes in the response.
-    pub async fn ask_broker<R: Request>(&mut self, id: i32, request: &R) -> Result<R::Response, ClientError> {
+    pub async fn call_broker<R: Request>(&mut self, id: i32, request: &R) -> Result<R::Response, ClientError> {
         let timeout = self.timeout;
         self.broker(id).await?.call(request, timeout).await
     }
@@ -186,7 +186,7 @@ impl Client {
     /// Sends requests to several brokers concurrently, and returns each broker's response or error.
     ///
     /// If the future is dropped, the connections with a pending response are closed.
-    pub async fn ask_each<R: Request>(
+    pub async fn call_each<R: Request>(
         &mut self,
         requests: Vec<(i32, R)>,
         patience: Duration,
@@ -194,7 +194,7 @@ impl Client {
         let mut answers = Vec::with_capacity(requests.len());
         let mut asked = Vec::with_capacity(requests.len());
         for (id, request) in requests {
-            match self.ask_later(id, &request).await {
+            match self.send_exclusive(id, &request).await {
                 Ok(connection) => asked.push((id, connection)),
                 Err(error) => answers.push((id, Err(error))),
             }
@@ -208,7 +208,7 @@ impl Client {
     }
 
     /// Sends a request and takes its connection out of the pool, so that no other request uses it before the response arrives.
-    async fn ask_later<R: Request>(&mut self, id: i32, request: &R) -> Result<Connection, ClientError> {
+    async fn send_exclusive<R: Request>(&mut self, id: i32, request: &R) -> Result<Connection, ClientError> {
         self.broker(id).await?;
         let mut connection = self.connections.remove(&id).expect("opened above");
         connection.send(request).await?;
@@ -227,7 +227,7 @@ impl Client {
             allow_auto_topic_creation: create,
             ..MetadataRequest::default()
         };
-        let response = self.ask(&request).await?;
+        let response = self.call_any(&request).await?;
 
         self.controller = response.controller_id;
         self.brokers = response.brokers.iter().map(|b| (b.node_id, address(&b.host, b.port))).collect();
@@ -289,14 +289,14 @@ pub(super) fn address(host: &str, port: i32) -> String {
 
 async fn open_any(
     bootstrap: &[String],
-    shortcut: Option<&Shortcut>,
+    shortcut: Option<&LocalRoute>,
     credentials: &Credentials,
     timeout: Duration,
 ) -> Result<Connection, ClientError> {
     let mut errors = Vec::new();
     for broker in bootstrap {
         let endpoint = Endpoint { address: broker.clone(), credentials: credentials.clone() };
-        match Connection::open_by(&endpoint, shortcut, timeout).await {
+        match Connection::open_via(&endpoint, shortcut, timeout).await {
             Ok(connection) => return Ok(connection),
             Err(error @ ClientError::Denied { .. }) => return Err(error),
             Err(error) => errors.push(credentials.hinted(error, ApiKey::ApiVersions)),

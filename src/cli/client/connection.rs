@@ -13,9 +13,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
-use super::credentials::{Credentials, Login, refusal_of_tls};
+use super::credentials::{Credentials, Login, explain_tls_error};
 use super::error::ClientError;
-use super::sasl::Exchange;
+use super::sasl::SaslExchange;
 use super::stream::Stream;
 use crate::config::Mechanism;
 use crate::net::connect as connect_to;
@@ -34,7 +34,7 @@ pub const CLIENT_ID: &str = "ottla";
 const API_VERSIONS: i16 = 3;
 
 /// The last version that identifies topics by name, for each API whose later versions use only topic ids. This client addresses topics by name.
-const NAMES_UPTO: [(ApiKey, i16); 3] = [(ApiKey::Produce, 12), (ApiKey::OffsetCommit, 9), (ApiKey::OffsetFetch, 9)];
+const MAX_VERSIONS_WITH_TOPIC_NAMES: [(ApiKey, i16); 3] = [(ApiKey::Produce, 12), (ApiKey::OffsetCommit, 9), (ApiKey::OffsetFetch, 9)];
 
 /// The maximum number of bytes allocated for a frame based on its announced size alone.
 const TRUSTED_BYTES: usize = 4 << 20;
@@ -42,7 +42,7 @@ const TRUSTED_BYTES: usize = 4 << 20;
 /// Returns the newest version of an API that this client uses.
 #[must_use]
 pub fn newest(api: ApiKey) -> i16 {
-    let named = NAMES_UPTO.iter().find(|(named, _)| *named == api);
+    let named = MAX_VERSIONS_WITH_TOPIC_NAMES.iter().find(|(named, _)| *named == api);
     named.map_or(*api.spec().versions.end(), |(_, upto)| *upto)
 }
 
@@ -77,7 +77,7 @@ pub struct Endpoint {
 
 /// The local address of a broker on this machine. The broker's advertised address may be unreachable from inside a container.
 #[derive(Clone, Debug)]
-pub struct Shortcut {
+pub struct LocalRoute {
     /// The advertised `host:port`. The broker's certificate is verified against this host.
     pub advertised: String,
     /// The `host:port` that the broker listens on.
@@ -109,13 +109,13 @@ impl Connection {
     /// # Errors
     /// Fails if the broker is unreachable, does not speak the Kafka protocol, or rejects the client.
     pub async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ClientError> {
-        Self::open_by(endpoint, None, patience).await
+        Self::open_via(endpoint, None, patience).await
     }
 
     /// Connects like [`Connection::open`], but dials the local address in `shortcut` if that belongs to the same broker.
-    pub(super) async fn open_by(
+    pub(super) async fn open_via(
         endpoint: &Endpoint,
-        shortcut: Option<&Shortcut>,
+        shortcut: Option<&LocalRoute>,
         patience: Duration,
     ) -> Result<Self, ClientError> {
         let Endpoint { address: broker, credentials } = endpoint;
@@ -132,7 +132,7 @@ impl Connection {
             Some(config) => {
                 let begun = timeout(patience, Stream::tls(config, broker, stream)).await;
                 let begun = begun.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-                begun.map_err(|source| refusal_of_tls(ClientError::Handshake { broker: broker.to_owned(), source }))?
+                begun.map_err(|source| explain_tls_error(ClientError::Handshake { broker: broker.to_owned(), source }))?
             }
         };
 
@@ -149,12 +149,12 @@ impl Connection {
             spare: None,
             usable: true,
         };
-        connection.versions = connection.agree(patience).await.map_err(refusal_of_tls)?;
-        connection.sign_in().await?;
+        connection.versions = connection.negotiate_versions(patience).await.map_err(explain_tls_error)?;
+        connection.authenticate().await?;
         Ok(connection)
     }
 
-    async fn sign_in(&mut self) -> Result<(), ClientError> {
+    async fn authenticate(&mut self) -> Result<(), ClientError> {
         let Some(login) = self.credentials.login.clone() else { return Ok(()) };
         let began = Instant::now();
         // Box the exchange so that it does not enlarge the future of every request.
@@ -170,7 +170,7 @@ impl Connection {
         let what = format!("signing in{user} with {mechanism} at broker {}", self.broker);
         let denied = |why: String| ClientError::Denied { what: what.clone(), why };
 
-        let handshake = self.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
+        let handshake = self.call_sasl(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
         let offered: Vec<&str> = handshake.mechanisms.iter().map(|name| &**name).collect();
         match handshake.error_code {
             ErrorCode::NONE => {}
@@ -183,9 +183,9 @@ impl Connection {
             }
         }
 
-        let (mut exchange, mut message) = Exchange::begin(login);
+        let (mut exchange, mut message) = SaslExchange::begin(login);
         loop {
-            let said = self.ask(&SaslAuthenticateRequest { auth_bytes: message.into() }).await?;
+            let said = self.call_sasl(&SaslAuthenticateRequest { auth_bytes: message.into() }).await?;
             if said.error_code.is_error() {
                 let why = said.error_message.as_deref().unwrap_or(said.error_code.meaning());
                 let check = if has_token { "the token" } else { "the user and the password" };
@@ -204,17 +204,17 @@ impl Connection {
     }
 
     /// Sends one request of the SASL exchange and returns its response.
-    async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
+    async fn call_sasl<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         self.send_at(self.version(R::API)?, request, true).await?;
         self.receive::<R>(self.patience).await
     }
 
-    async fn renew(&mut self) -> Result<(), ClientError> {
+    async fn reauthenticate_if_due(&mut self) -> Result<(), ClientError> {
         let is_due = self.due.is_empty() && self.renew_at.is_some_and(|at| at <= Instant::now());
-        if is_due { self.sign_in().await } else { Ok(()) }
+        if is_due { self.authenticate().await } else { Ok(()) }
     }
 
-    async fn agree(&mut self, patience: Duration) -> Result<Versions, ClientError> {
+    async fn negotiate_versions(&mut self, patience: Duration) -> Result<Versions, ClientError> {
         let request = ApiVersionsRequest {
             client_software_name: CLIENT_ID.into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -296,7 +296,7 @@ impl Connection {
     /// # Errors
     /// Fails if the request cannot be sent.
     pub async fn send<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
-        self.renew().await?;
+        self.reauthenticate_if_due().await?;
         self.send_at(self.version(R::API)?, request, true).await
     }
 
@@ -305,7 +305,7 @@ impl Connection {
     /// # Errors
     /// Fails if the request cannot be sent.
     pub async fn send_unanswered<R: Request>(&mut self, request: &R) -> Result<(), ClientError> {
-        self.renew().await?;
+        self.reauthenticate_if_due().await?;
         self.send_at(self.version(R::API)?, request, false).await
     }
 

@@ -8,7 +8,7 @@ use crate::protocol::header::RequestHeader;
 use crate::protocol::messages::api_versions::ApiVersion;
 use crate::protocol::messages::{MetadataRequest, MetadataResponse};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The broker side of a test connection.
 struct Broker {
@@ -27,7 +27,7 @@ impl Broker {
     }
 
     /// Responds to ApiVersions, advertising Metadata up to version `metadata`.
-    async fn agree(&mut self, metadata: i16) {
+    async fn serve_api_versions(&mut self, metadata: i16) {
         let (header, body) = self.request().await;
         assert_eq!((header.api, header.version), (ApiKey::ApiVersions, API_VERSIONS));
         decode_body::<ApiVersionsRequest>(body, header.version).unwrap();
@@ -65,20 +65,20 @@ fn metadata(id: i32, controller: i32) -> Vec<u8> {
 #[tokio::test]
 async fn requests_under_way_get_their_answers_in_order_however_they_are_cut() {
     let client = |address: String| async move {
-        let mut connection = Connection::open(&plain(address), PATIENCE).await.unwrap();
+        let mut connection = Connection::open(&plain(address), TIMEOUT).await.unwrap();
         assert_eq!(connection.version(ApiKey::Metadata).unwrap(), 2);
         for _ in 0..2 {
             connection.send(&MetadataRequest::default()).await.unwrap();
         }
         let mut got = Vec::new();
         for _ in 0..2 {
-            got.push(connection.receive::<MetadataRequest>(PATIENCE).await.unwrap().controller_id);
+            got.push(connection.receive::<MetadataRequest>(TIMEOUT).await.unwrap().controller_id);
         }
         assert!(connection.is_usable());
         got
     };
     let broker = |mut broker: Broker| async move {
-        broker.agree(2).await;
+        broker.serve_api_versions(2).await;
         let (first, _) = broker.request().await;
         let (second, _) = broker.request().await;
         let answers = [metadata(first.correlation_id, 10), metadata(second.correlation_id, 11)].concat();
@@ -91,7 +91,7 @@ async fn requests_under_way_get_their_answers_in_order_however_they_are_cut() {
 
 #[tokio::test]
 async fn a_broker_that_is_older_is_asked_in_its_own_versions() {
-    let client = |address: String| async move { Connection::open(&plain(address), PATIENCE).await.unwrap() };
+    let client = |address: String| async move { Connection::open(&plain(address), TIMEOUT).await.unwrap() };
     let broker = |mut broker: Broker| async move {
         let (header, _) = broker.request().await;
         let key = ApiVersion { api_key: ApiKey::Metadata.key(), min_version: 0, max_version: 1 };
@@ -120,13 +120,13 @@ fn a_version_that_has_no_names_for_topics_is_not_asked_in() {
 #[tokio::test]
 async fn an_answer_to_another_request_ends_the_connection() {
     let client = |address: String| async move {
-        let mut connection = Connection::open(&plain(address), PATIENCE).await.unwrap();
-        let error = connection.call(&MetadataRequest::default(), PATIENCE).await.unwrap_err();
+        let mut connection = Connection::open(&plain(address), TIMEOUT).await.unwrap();
+        let error = connection.call(&MetadataRequest::default(), TIMEOUT).await.unwrap_err();
         assert!(!connection.is_usable());
         error
     };
     let broker = |mut broker: Broker| async move {
-        broker.agree(2).await;
+        broker.serve_api_versions(2).await;
         broker.request().await;
         broker.write(&metadata(77, 0)).await;
     };
@@ -137,11 +137,11 @@ async fn an_answer_to_another_request_ends_the_connection() {
 #[tokio::test]
 async fn a_closed_connection_names_the_broker_and_what_was_asked() {
     let client = |address: String| async move {
-        let mut connection = Connection::open(&plain(address), PATIENCE).await.unwrap();
-        connection.call(&MetadataRequest::default(), PATIENCE).await.unwrap_err()
+        let mut connection = Connection::open(&plain(address), TIMEOUT).await.unwrap();
+        connection.call(&MetadataRequest::default(), TIMEOUT).await.unwrap_err()
     };
     let broker = |mut broker: Broker| async move {
-        broker.agree(2).await;
+        broker.serve_api_versions(2).await;
         broker.request().await;
     };
     let error = with_broker(client, broker).await;
@@ -151,7 +151,7 @@ async fn a_closed_connection_names_the_broker_and_what_was_asked() {
 
 #[tokio::test]
 async fn another_protocol_is_recognised_by_its_frame() {
-    let client = |address: String| async move { Connection::open(&plain(address), PATIENCE).await.unwrap_err() };
+    let client = |address: String| async move { Connection::open(&plain(address), TIMEOUT).await.unwrap_err() };
     let broker = |mut broker: Broker| async move {
         broker.request().await;
         broker.write(b"HTTP/1.1 400 Bad Request\r\n").await;

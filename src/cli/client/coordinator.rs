@@ -12,7 +12,7 @@ use crate::protocol::wire::Request;
 /// The first version of FindCoordinator that supports multiple keys (KIP-699).
 const BATCHED_FROM: i16 = 4;
 /// The errors that a coordinator returns while it is loading or moving to another broker.
-const MOVING: [ErrorCode; 3] =
+const COORDINATOR_RETRY_ERRORS: [ErrorCode; 3] =
     [ErrorCode::NOT_COORDINATOR, ErrorCode::COORDINATOR_NOT_AVAILABLE, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS];
 
 /// The key type of a FindCoordinator request, with its wire value.
@@ -35,7 +35,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no response arrives. Once the client's timeout has expired, returns the last response even if it contains an error.
-    pub(in crate::cli) async fn ask_coordinator<R: Request>(
+    pub(in crate::cli) async fn call_coordinator<R: Request>(
         &mut self,
         group: &str,
         coordinator: &mut i32,
@@ -44,8 +44,8 @@ impl Client {
     ) -> Result<R::Response, ClientError> {
         let deadline = Instant::now() + self.timeout();
         loop {
-            let response = self.ask_broker(*coordinator, request).await?;
-            if code(&response).is_none_or(|code| !MOVING.contains(&code)) || Instant::now() >= deadline {
+            let response = self.call_broker(*coordinator, request).await?;
+            if code(&response).is_none_or(|code| !COORDINATOR_RETRY_ERRORS.contains(&code)) || Instant::now() >= deadline {
                 return Ok(response);
             }
             sleep(RETRY_PAUSE).await;
@@ -64,13 +64,13 @@ impl Client {
 
         let deadline = Instant::now() + self.timeout();
         loop {
-            let response = self.ask(&request).await?;
+            let response = self.call_any(&request).await?;
             let found = response.coordinators.into_iter().next();
             let (code, node, message) = match found {
                 Some(found) => (found.error_code, found.node_id, found.error_message),
                 None => (response.error_code, response.node_id, response.error_message),
             };
-            if MOVING.contains(&code) && Instant::now() < deadline {
+            if COORDINATOR_RETRY_ERRORS.contains(&code) && Instant::now() < deadline {
                 sleep(RETRY_PAUSE).await;
                 continue;
             }

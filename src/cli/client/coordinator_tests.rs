@@ -15,7 +15,7 @@ use crate::protocol::messages::{
 };
 
 /// Serves one connection as a mock broker in a cluster of brokers 1 and 2. FindCoordinator returns broker 1 the first time, and broker 2 after that.
-async fn play(mut stream: TcpStream, address: SocketAddr, codes: Vec<ErrorCode>) {
+async fn serve_mock_broker(mut stream: TcpStream, address: SocketAddr, codes: Vec<ErrorCode>) {
     let (mut codes, mut named) = (codes.into_iter(), 0);
     while let Ok(Some(frame)) = read_frame(&mut stream, None).await {
         let (header, _) = RequestHeader::decode(frame).unwrap();
@@ -62,7 +62,7 @@ async fn a_request_follows_its_coordinator_and_other_refusals_are_not_repeated()
         // The connections to the bootstrap address, to broker 1 and to broker 2.
         let of_2 = vec![ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, ErrorCode::NON_EMPTY_GROUP];
         for codes in [vec![], vec![ErrorCode::NOT_COORDINATOR], of_2] {
-            tokio::spawn(play(listener.accept().await.unwrap().0, address, codes));
+            tokio::spawn(serve_mock_broker(listener.accept().await.unwrap().0, address, codes));
         }
     });
     let connected = Client::connect(&[address.to_string()], Credentials::default(), Duration::from_secs(60)).await;
@@ -70,6 +70,6 @@ async fn a_request_follows_its_coordinator_and_other_refusals_are_not_repeated()
     let mut coordinator = client.coordinator("g").await.unwrap();
     assert_eq!(coordinator, 1);
     let request = OffsetDeleteRequest::default();
-    let response = client.ask_coordinator("g", &mut coordinator, &request, |it| Some(it.error_code)).await.unwrap();
+    let response = client.call_coordinator("g", &mut coordinator, &request, |it| Some(it.error_code)).await.unwrap();
     assert_eq!((coordinator, response.error_code), (2, ErrorCode::NON_EMPTY_GROUP));
 }

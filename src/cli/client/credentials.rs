@@ -74,7 +74,7 @@ pub fn secret(bytes: &[u8]) -> Result<String, &'static str> {
 }
 
 /// Converts a TLS failure into a non-retriable error with advice on how to fix it. Other errors are returned unchanged.
-pub(super) fn refusal_of_tls(error: ClientError) -> ClientError {
+pub(super) fn explain_tls_error(error: ClientError) -> ClientError {
     use CertificateError::{
         BadSignature, ExpiredContext, NotValidForName, NotValidForNameContext, NotValidYetContext, UnknownIssuer,
     };

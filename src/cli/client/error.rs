@@ -110,7 +110,7 @@ pub enum ClientError {
         source: EncodeError,
     },
     /// The broker does not support the API, or has no version of it in common with the client.
-    #[error("broker {broker} {} of {api}, this client supports {}-{}", spoken(.theirs), .api.spec().versions.start(), .api.spec().versions.end())]
+    #[error("broker {broker} {} of {api}, this client supports {}-{}", describe_versions(.theirs), .api.spec().versions.start(), .api.spec().versions.end())]
     Version {
         /// The broker's address.
         broker: String,
@@ -159,7 +159,7 @@ pub enum ClientError {
     },
 }
 
-fn spoken(range: &Option<(i16, i16)>) -> String {
+fn describe_versions(range: &Option<(i16, i16)>) -> String {
     match range {
         Some((first, last)) => format!("supports versions {first}-{last}"),
         None => "supports no version".to_owned(),

@@ -22,7 +22,7 @@ pub enum OffsetSpec {
 
 /// The ListOffsets result for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ListedOffset {
     /// The offset, or -1 if no record is at or after the requested timestamp.
     pub offset: i64,
     /// The record's timestamp, or -1.
@@ -39,7 +39,7 @@ impl Client {
         topic: &MetadataResponseTopic,
         partitions: &[i32],
         what: OffsetSpec,
-    ) -> Result<BTreeMap<i32, Found>, ClientError> {
+    ) -> Result<BTreeMap<i32, ListedOffset>, ClientError> {
         let mut found = BTreeMap::new();
         for (leader, partitions) in group_by_leader(topic, partitions)? {
             self.list_offsets_of(leader, topic, &partitions, what, &mut found).await?;
@@ -53,7 +53,7 @@ impl Client {
         topic: &MetadataResponseTopic,
         partitions: &[i32],
         what: OffsetSpec,
-        found: &mut BTreeMap<i32, Found>,
+        found: &mut BTreeMap<i32, ListedOffset>,
     ) -> Result<(), ClientError> {
         let name = topic.name.clone().unwrap_or_default();
         let timestamp = match what {
@@ -79,7 +79,7 @@ impl Client {
                 let what = format!("ListOffsets of partition {index} of topic {name}");
                 return Err(connection.refused(&what, partition.error_code, None));
             }
-            found.insert(index, Found { offset: partition.offset, timestamp: partition.timestamp });
+            found.insert(index, ListedOffset { offset: partition.offset, timestamp: partition.timestamp });
         }
 
         match partitions.iter().find(|index| !found.contains_key(index)) {

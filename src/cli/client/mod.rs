@@ -19,11 +19,11 @@ pub use batches::{Batches, BatchesError};
 pub use cluster::{Client, RETRY_PAUSE};
 pub use configs::{SOURCE_TOPIC, TOPIC_RESOURCE};
 pub use connection::{
-    CLIENT_ID, Connection, Endpoint, ReadFrameError, Shortcut, Versions, newest, read_frame, take_frame,
+    CLIENT_ID, Connection, Endpoint, ReadFrameError, LocalRoute, Versions, newest, read_frame, take_frame,
 };
 pub use credentials::{Credentials, Login, read_secret, secret};
 pub use error::ClientError;
 pub(in crate::cli) use leaders::fetch_request;
-pub use leaders::{Found, OffsetSpec, group_by_leader};
+pub use leaders::{ListedOffset, OffsetSpec, group_by_leader};
 pub use stream::Stream;
-pub use transaction::{TransactionCoordinator, Transactor};
+pub use transaction::{TransactionCoordinator, TransactionManager};

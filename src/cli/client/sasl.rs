@@ -6,7 +6,7 @@ use crate::machine::access::ScramHash;
 use crate::security::scram;
 
 /// The state of a SASL exchange, named after the broker message that the client expects next.
-pub(super) enum Exchange {
+pub(super) enum SaslExchange {
     /// Expects an empty response, which means success.
     Consent,
     /// Expects the broker to reject the token, after it has sent the error details.
@@ -16,7 +16,7 @@ pub(super) enum Exchange {
     Proof(String),
 }
 
-impl Exchange {
+impl SaslExchange {
     /// Starts an exchange. Returns its state and the first message to send.
     pub(super) fn begin(login: &Login) -> (Self, String) {
         let hash = match login.mechanism {
@@ -59,7 +59,7 @@ mod tests {
         let (user, secret) = ("ann".to_owned(), "secret".to_owned());
         let login = Login { mechanism: Mechanism::ScramSha256, user, secret, token_file: None };
         for proof in ["", "v=AAAA"] {
-            let (exchange, first) = Exchange::begin(&login);
+            let (exchange, first) = SaslExchange::begin(&login);
             let challenge = format!("r={}x,s=AAAA,i=4096", first.split_once(",r=").unwrap().1);
             let (exchange, _) = exchange.step(&login, challenge.as_bytes()).unwrap().unwrap();
             assert!(exchange.step(&login, proof.as_bytes()).is_err_and(|why| why.contains("not proved")));

@@ -20,7 +20,7 @@ use crate::protocol::value::Text;
 use crate::protocol::wire::Request;
 
 /// The maximum API versions for a transactions V1 producer. A broker treats later versions as V2 requests or as inter-broker requests.
-const V1_UPTO: &[(ApiKey, i16)] = &[(ApiKey::Produce, 11), (ApiKey::AddPartitionsToTxn, 3), (ApiKey::EndTxn, 4)];
+const V1_MAX_VERSIONS: &[(ApiKey, i16)] = &[(ApiKey::Produce, 11), (ApiKey::AddPartitionsToTxn, 3), (ApiKey::EndTxn, 4)];
 /// The retry delay while transaction markers are being written. The Java client uses the same delay.
 const MARKERS_PAUSE: Duration = Duration::from_millis(20);
 
@@ -53,7 +53,7 @@ impl TransactionCoordinator {
         let code = |response: &DescribeTransactionsResponse| {
             response.transaction_states.first().map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |state| state.error_code)
         };
-        Ok(self.ask(client, &request, code).await?.transaction_states.swap_remove(0))
+        Ok(self.call_with_retries(client, &request, code).await?.transaction_states.swap_remove(0))
     }
 
     /// Fences the current producer of the transactional id. Returns the new producer id and epoch once any ongoing transaction is aborted.
@@ -66,12 +66,12 @@ impl TransactionCoordinator {
             transaction_timeout_ms: timeout_ms,
             ..InitProducerIdRequest::default()
         };
-        let response = self.ask(client, &request, |response| response.error_code).await?;
+        let response = self.call_with_retries(client, &request, |response| response.error_code).await?;
         Ok(ProducerIdentity::new(response.producer_id, response.producer_epoch))
     }
 
     /// Sends a request and returns the response if `code` finds no error in it. Retries retriable errors until the client's timeout expires.
-    async fn ask<R: Request>(
+    async fn call_with_retries<R: Request>(
         &mut self,
         client: &mut Client,
         request: &R,
@@ -79,7 +79,7 @@ impl TransactionCoordinator {
     ) -> Result<R::Response, ClientError> {
         let until = Instant::now() + client.timeout();
         loop {
-            let error = match self.ask_once(client, request).await {
+            let error = match self.call_once(client, request).await {
                 Ok(response) if !code(&response).is_error() => return Ok(response),
                 Ok(response) => {
                     let what = format!("{} of transactional id {}", R::API, self.id);
@@ -99,19 +99,19 @@ impl TransactionCoordinator {
         }
     }
 
-    async fn ask_once<R: Request>(&mut self, client: &mut Client, request: &R) -> Result<R::Response, ClientError> {
+    async fn call_once<R: Request>(&mut self, client: &mut Client, request: &R) -> Result<R::Response, ClientError> {
         let broker = match self.broker {
             Some(broker) if client.brokers().contains_key(&broker) => broker,
             _ => client.find_coordinator(KeyType::Transaction, &self.id).await?,
         };
         self.broker = Some(broker);
-        client.ask_broker(broker, request).await
+        client.call_broker(broker, request).await
     }
 }
 
 /// Manages the transactions of one producer that writes to one topic.
 #[derive(Debug)]
-pub struct Transactor {
+pub struct TransactionManager {
     coordinator: TransactionCoordinator,
     producer: ProducerIdentity,
     is_v2: bool,
@@ -119,7 +119,7 @@ pub struct Transactor {
     partitions: BTreeSet<i32>,
 }
 
-impl Transactor {
+impl TransactionManager {
     /// Initializes a producer for a transactional id. Uses transactions V2 if the cluster supports it and `may_use_v2` is set.
     ///
     /// # Errors
@@ -132,7 +132,7 @@ impl Transactor {
     ) -> Result<Self, ClientError> {
         let is_v2 = may_use_v2 && client.any().await?.has_transactions_v2();
         if !is_v2 {
-            client.limit_versions(V1_UPTO);
+            client.limit_versions(V1_MAX_VERSIONS);
         }
         let mut coordinator = TransactionCoordinator::of(id);
         let producer = coordinator.fence(client, i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)).await?;
@@ -167,7 +167,7 @@ impl Transactor {
             v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: topic.into(), partitions }],
             ..AddPartitionsToTxnRequest::default()
         };
-        self.coordinator.ask(client, &request, cause_of_refusal).await.map(drop)
+        self.coordinator.call_with_retries(client, &request, root_error).await.map(drop)
     }
 
     /// Commits or aborts the transaction. Does nothing if the transaction has no partitions, because the coordinator has not started it.
@@ -180,7 +180,7 @@ impl Transactor {
         }
         let (producer_id, producer_epoch) = self.producer();
         let request = EndTxnRequest { transactional_id: self.id().clone(), producer_id, producer_epoch, committed };
-        let response = self.coordinator.ask(client, &request, |response| response.error_code).await?;
+        let response = self.coordinator.call_with_retries(client, &request, |response| response.error_code).await?;
         if self.is_v2 {
             self.producer = ProducerIdentity::new(response.producer_id, response.producer_epoch);
         }
@@ -200,7 +200,7 @@ impl Transactor {
 }
 
 /// Returns the partition error that caused the request to fail, in preference to the `OPERATION_NOT_ATTEMPTED` of the other partitions.
-fn cause_of_refusal(response: &AddPartitionsToTxnResponse) -> ErrorCode {
+fn root_error(response: &AddPartitionsToTxnResponse) -> ErrorCode {
     let partitions = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
     let errors = partitions.map(|partition| partition.partition_error_code).filter(|code| code.is_error());
     errors.min_by_key(|code| *code == ErrorCode::OPERATION_NOT_ATTEMPTED).unwrap_or(ErrorCode::NONE)

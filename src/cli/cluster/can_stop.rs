@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::health::{Move, Partition};
-use super::status::{describe, of_metadata, partitions, under_way};
-use super::stop_lock::{self, Holder};
+use super::health::{Reassignment, Partition};
+use super::status::{describe, of_metadata, partitions, list_reassignments};
+use super::stop_lock::{self, LockHolder};
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::{Connect, Failure, print_text, seconds};
 use crate::cli::value;
@@ -17,7 +17,7 @@ use crate::protocol::messages::{DescribeQuorumRequest, MetadataRequest};
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long leaders may take to notice that the previous broker has missed records during a quick restart.
-const IN_SYNC_IS_STALE_FOR: Duration = Duration::from_secs(2);
+const ISR_SETTLE_DELAY: Duration = Duration::from_secs(2);
 
 /// Check that a broker can be stopped without taking a partition offline.
 ///
@@ -59,12 +59,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         None => waiting.await,
         Some(limit) => match tokio::time::timeout_at(Instant::now() + limit, waiting).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(refusal(args, format!("{reason} (waited {} s)", limit.as_secs_f64()))),
+            Err(_) => Err(cannot_stop_error(args, format!("{reason} (waited {} s)", limit.as_secs_f64()))),
         },
     }
 }
 
-fn refusal(args: &Args, problem: String) -> Failure {
+fn cannot_stop_error(args: &Args, problem: String) -> Failure {
     Failure::Data { what: format!("broker {} cannot stop", args.broker), problem }
 }
 
@@ -76,7 +76,7 @@ async fn retry(args: &Args, reason: &mut String) -> Result<(), Failure> {
             Ok(Verdict::Admitted) => return print_text(&format!("broker {} can stop\n", args.broker)),
             Ok(Verdict::IsDown) => return print_text(&format!("broker {} is down already\n", args.broker)),
             Ok(Verdict::NotNow(why)) if waits => why,
-            Ok(Verdict::NotNow(why) | Verdict::Never(why)) => return Err(refusal(args, why)),
+            Ok(Verdict::NotNow(why) | Verdict::Never(why)) => return Err(cannot_stop_error(args, why)),
             Err(Failure::Client(error)) if waits && error.is_retriable() => error.to_string(),
             Err(failure) => return Err(failure),
         };
@@ -108,13 +108,13 @@ async fn attempt(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
         return Ok(verdict);
     }
 
-    let settled = Instant::now() + IN_SYNC_IS_STALE_FOR;
+    let settled = Instant::now() + ISR_SETTLE_DELAY;
     let lock = match stop_lock::acquire(client, args.broker).await? {
         Ok(lock) => lock,
-        Err(Holder(Some(broker))) => {
+        Err(LockHolder(Some(broker))) => {
             return Ok(Verdict::NotNow(format!("broker {broker} was admitted and has not restarted yet")));
         }
-        Err(Holder(None)) => return Ok(Verdict::NotNow("another broker is being admitted".to_owned())),
+        Err(LockHolder(None)) => return Ok(Verdict::NotNow("another broker is being admitted".to_owned())),
     };
 
     sleep_until(settled).await;
@@ -141,7 +141,7 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     let listed: BTreeSet<i32> = brokers.iter().filter(|it| !it.is_fenced).map(|it| it.broker_id).collect();
     let mut quorums = partition_quorums(client).await?;
     quorums.push(controller);
-    match judge(&quorums, args.broker, &listed, args.allow_offline) {
+    match evaluate_quorums(&quorums, args.broker, &listed, args.allow_offline) {
         Verdict::Admitted => {}
         refused => return Ok(refused),
     }
@@ -159,13 +159,13 @@ async fn check(client: &mut Client, args: &Args) -> Result<Verdict, Failure> {
     for Quorum { name, in_sync, .. } in &mut quorums {
         in_sync.retain(|id| !offline.contains(&(name.clone(), *id)));
     }
-    Ok(judge(&quorums, args.broker, &up, args.allow_offline))
+    Ok(evaluate_quorums(&quorums, args.broker, &up, args.allow_offline))
 }
 
 /// Returns the names of the partitions whose local replicas `broker` reports as offline.
 async fn offline_on(client: &mut Client, broker: i32) -> Result<Vec<String>, ClientError> {
     let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-    let all = client.ask_broker(broker, &request).await?.topics.into_iter().flat_map(of_metadata);
+    let all = client.call_broker(broker, &request).await?.topics.into_iter().flat_map(of_metadata);
     Ok(all.filter(|it| it.offline.contains(&broker)).map(|it| name_of(&it)).collect())
 }
 
@@ -181,7 +181,7 @@ struct Quorum {
     in_sync: Vec<i32>,
 }
 
-fn judge(quorums: &[Quorum], broker: i32, up: &BTreeSet<i32>, allow_offline: bool) -> Verdict {
+fn evaluate_quorums(quorums: &[Quorum], broker: i32, up: &BTreeSet<i32>, allow_offline: bool) -> Verdict {
     let affected = quorums.iter().filter(|quorum| quorum.voters.contains(&broker));
     let (small, others): (Vec<_>, Vec<_>) = affected.partition(|quorum| quorum.voters.len() < 3);
     let list = |all: &[&Quorum]| match all.len() {
@@ -208,7 +208,7 @@ fn judge(quorums: &[Quorum], broker: i32, up: &BTreeSet<i32>, allow_offline: boo
 async fn controller(client: &mut Client) -> Result<Quorum, ClientError> {
     let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
-    let response = client.ask(&DescribeQuorumRequest { topics }).await?;
+    let response = client.call_any(&DescribeQuorumRequest { topics }).await?;
     if response.error_code == ErrorCode::BROKER_NOT_AVAILABLE {
         return Err(ClientError::NoLeader { topic: "__cluster_metadata".to_owned(), partition: 0 });
     }
@@ -228,8 +228,8 @@ async fn controller(client: &mut Client) -> Result<Quorum, ClientError> {
 /// Returns the quorums of all partitions. A partition that is being reassigned has two, because both the old and the new replica set need a majority.
 async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientError> {
     let all = partitions(client).await?;
-    let moves = under_way(client).await?;
-    let moves: BTreeMap<_, &Move> = moves.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+    let moves = list_reassignments(client).await?;
+    let moves: BTreeMap<_, &Reassignment> = moves.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
 
     let mut quorums = Vec::new();
     for partition in &all {
@@ -238,7 +238,7 @@ async fn partition_quorums(client: &mut Client) -> Result<Vec<Quorum>, ClientErr
         let is_in_sync = |it: &&i32| partition.leader >= 0 && !partition.offline.contains(it);
         let in_sync = partition.in_sync.iter().filter(is_in_sync).copied().collect();
         let quorum = Quorum { name, voters: partition.replicas.clone(), in_sync };
-        let Some(Move { adding, removing, .. }) = moves.get(&(partition.topic.as_str(), partition.partition)) else {
+        let Some(Reassignment { adding, removing, .. }) = moves.get(&(partition.topic.as_str(), partition.partition)) else {
             quorums.push(quorum);
             continue;
         };
@@ -258,7 +258,7 @@ mod tests {
 
     fn verdict(voters: &[i32], in_sync: &[i32], up: &[i32], allow_offline: bool) -> &'static str {
         let quorum = Quorum { name: "p".to_owned(), voters: voters.to_vec(), in_sync: in_sync.to_vec() };
-        match judge(&[quorum], 1, &up.iter().copied().collect(), allow_offline) {
+        match evaluate_quorums(&[quorum], 1, &up.iter().copied().collect(), allow_offline) {
             Verdict::Admitted | Verdict::IsDown => "yes",
             Verdict::NotNow(_) => "wait",
             Verdict::Never(_) => "never",

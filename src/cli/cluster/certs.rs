@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::certificates::{AUTHORITY_DAYS, DAYS, Directory, LOCAL_HOSTS};
+use crate::cli::certificates::{CA_DAYS, DAYS, CertificateDirectory, LOCAL_HOSTS};
 use crate::cli::connect::{DEFAULT_PORT, Failure, print_text};
-use crate::cli::value::{self, for_shell};
+use crate::cli::value::{self, shell_quote};
 use crate::config::{HostPort, lenient};
 use crate::security::tls::server_name;
 
@@ -26,7 +26,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME", num_args = 1.., value_parser = client)]
     client: Vec<String>,
     /// The validity period of the certificates, in days.
-    #[arg(long, default_value_t = DAYS, value_parser = value::number(1, AUTHORITY_DAYS))]
+    #[arg(long, default_value_t = DAYS, value_parser = value::number(1, CA_DAYS))]
     days: u16,
 }
 
@@ -56,12 +56,12 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     if let Some(id) = args.broker.iter().map(|(id, _)| *id).find(is_repeated) {
         return Err(Failure::Usage(format!("broker {id} is specified twice: separate its hosts with commas")));
     }
-    print_text(&make(args).map_err(|problem| Failure::Data { what: "generating certificates".to_owned(), problem })?)
+    print_text(&generate_certificates(args).map_err(|problem| Failure::Data { what: "generating certificates".to_owned(), problem })?)
 }
 
 /// Writes the certificates and the admin profile, and returns the setup instructions to print.
-fn make(args: &Args) -> Result<String, String> {
-    let (directory, mut brokers) = (Directory::open(&args.dir)?, args.broker.clone());
+fn generate_certificates(args: &Args) -> Result<String, String> {
+    let (directory, mut brokers) = (CertificateDirectory::open(&args.dir)?, args.broker.clone());
     if brokers.is_empty() {
         brokers = match directory.brokers()? {
             none if none.is_empty() => vec![(1, LOCAL_HOSTS.map(str::to_owned).to_vec())],
@@ -78,7 +78,7 @@ fn make(args: &Args) -> Result<String, String> {
             "# Broker {id}, for {}. Copy this directory and the password file to the broker, and add to its configuration:\n\
              kafka.protocol = \"SASL_SSL\"\ntls.dir = {}\nsecurity.admin_password = {}\n\n",
             hosts.join(", "),
-            toml("", &directory.of_broker(*id)),
+            toml("", &directory.broker_dir(*id)),
             toml("file:", &directory.password_file()),
         );
     }
@@ -93,7 +93,7 @@ fn make(args: &Args) -> Result<String, String> {
         let addresses: Vec<String> = first_names.map(|host| HostPort::new(host, DEFAULT_PORT).to_string()).collect();
         directory.write_profile(&addresses.join(","))?;
     }
-    let profile = for_shell(&directory.profile().to_string_lossy());
+    let profile = shell_quote(&directory.profile().to_string_lossy());
     Ok(text
         + &format!(
             "# To run commands as admin (check the ports in the profile's bootstrap.servers):\n#   export OTTLA_PROFILE={profile}\n"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::status::{BROKER_RESOURCE, look};
+use super::status::{BROKER_RESOURCE, fetch_health};
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::{Connect, Failure, print_text};
 use crate::cli::value;
@@ -15,7 +15,7 @@ use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource,
 pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
 /// The polling interval of `--wait`.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Move all replicas off a broker.
 ///
@@ -43,14 +43,14 @@ pub struct Args {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    set(&mut client, args).await?;
+    set_drain_config(&mut client, args).await?;
     if !args.wait {
         return Ok(());
     }
 
     let mut said = None;
     loop {
-        match look(&mut client).await {
+        match fetch_health(&mut client).await {
             Ok(health) => {
                 let left = health.replicas_on(args.broker);
                 if left == 0 {
@@ -64,11 +64,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             Err(error) if error.is_retriable() => eprintln!("ottla: {error}"),
             Err(error) => return Err(error.into()),
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn set(client: &mut Client, args: &Args) -> Result<(), Failure> {
+async fn set_drain_config(client: &mut Client, args: &Args) -> Result<(), Failure> {
     let (config_operation, value) = if args.undo { (DELETE, None) } else { (SET, Some("true".into())) };
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
@@ -78,7 +78,7 @@ async fn set(client: &mut Client, args: &Args) -> Result<(), Failure> {
         }],
         validate_only: args.dry_run,
     };
-    let response = client.ask_controller(&request).await?;
+    let response = client.call_controller(&request).await?;
     match response.responses.into_iter().find(|response| response.error_code.is_error()) {
         None => Ok(()),
         Some(refused) => Err(Failure::Client(ClientError::Refused {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::upgrade::Levels;
+use super::upgrade::ClusterVersions;
 use crate::protocol::messages::DescribeClusterResponse;
 
 /// The state of a partition, as reported by a broker.
@@ -23,7 +23,7 @@ pub(in crate::cli) struct Partition {
 
 /// An ongoing partition reassignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Move {
+pub(in crate::cli) struct Reassignment {
     pub(in crate::cli) topic: String,
     pub(in crate::cli) partition: i32,
     /// The brokers that gain a replica.
@@ -34,8 +34,8 @@ pub(in crate::cli) struct Move {
 
 /// The ongoing reassignments and broker drains of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::cli) struct Moves {
-    pub(in crate::cli) under_way: Vec<Move>,
+pub(in crate::cli) struct ReassignmentState {
+    pub(in crate::cli) under_way: Vec<Reassignment>,
     /// The brokers that are marked for draining.
     pub(in crate::cli) drained: Vec<i32>,
 }
@@ -65,16 +65,16 @@ pub(in crate::cli) struct Health {
     pub(in crate::cli) leaderless: Vec<Partition>,
     /// Partitions that have a leader and at least one offline or lagging replica.
     pub(in crate::cli) under_replicated: Vec<Partition>,
-    pub(in crate::cli) moving: Vec<Move>,
+    pub(in crate::cli) moving: Vec<Reassignment>,
     /// Topics with two replicas, which reject writes while either broker is offline.
     two_replicas: BTreeSet<String>,
     /// The current and newest supported cluster version, or `None` if the cluster does not report them.
-    pub(in crate::cli) levels: Option<Levels>,
+    pub(in crate::cli) levels: Option<ClusterVersions>,
 }
 
 impl Health {
     /// Computes the cluster's health from the brokers, partitions and reassignments that a broker reported.
-    pub(in crate::cli) fn of(cluster: &DescribeClusterResponse, mut all: Vec<Partition>, moves: Moves) -> Self {
+    pub(in crate::cli) fn of(cluster: &DescribeClusterResponse, mut all: Vec<Partition>, moves: ReassignmentState) -> Self {
         let mut brokers: BTreeMap<i32, Broker> = BTreeMap::new();
         for broker in &cluster.brokers {
             let (host, port) = (&*broker.host, broker.port);
@@ -103,7 +103,7 @@ impl Health {
         let (led, leaderless): (Vec<_>, Vec<_>) = all.into_iter().partition(is_led);
         // A replica that a reassignment is still adding does not make the partition under-replicated.
         let is_added = |it: &Partition, broker: &i32| {
-            let of = |moved: &&Move| moved.topic == it.topic && moved.partition == it.partition;
+            let of = |moved: &&Reassignment| moved.topic == it.topic && moved.partition == it.partition;
             moves.under_way.iter().find(of).is_some_and(|moved| moved.adding.contains(broker))
         };
         let lacks = |it: &Partition| it.missing().any(|broker| !is_added(it, &broker));
@@ -172,10 +172,10 @@ impl Health {
         let Self { cluster_id, topics, partitions, .. } = self;
         let level = match self.levels {
             None => String::new(),
-            Some(Levels { now, newest }) if now < newest => {
+            Some(ClusterVersions { now, newest }) if now < newest => {
                 format!("Version     {now} (`ottla cluster upgrade` raises it to {newest})\n")
             }
-            Some(Levels { now, .. }) => format!("Version     {now}\n"),
+            Some(ClusterVersions { now, .. }) => format!("Version     {now}\n"),
         };
         format!(
             "Cluster     {cluster_id}\n{level}Controller  {controller}\nTopics      {topics}\nPartitions  {partitions}\nHealth      {health}\n\n"
@@ -219,11 +219,11 @@ impl Health {
                "two_replica_topics": self.two_replicas.len(),
                "two_replicas": self.two_replicas.iter().take(limit).collect::<Vec<_>>(),
                "moving_partitions": self.moving.len(),
-               "moving": self.moving.iter().take(limit).map(Move::json).collect::<Vec<_>>()})
+               "moving": self.moving.iter().take(limit).map(Reassignment::json).collect::<Vec<_>>()})
     }
 }
 
-impl Move {
+impl Reassignment {
     pub(in crate::cli) fn row(&self) -> [String; 4] {
         let list = |brokers: &[i32]| match brokers {
             [] => "-".to_owned(),
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn a_cluster_that_lacks_nothing_is_healthy() {
         let all = vec![partition(1, 1, &[3, 2, 1]), partition(0, 2, &[1, 2, 3])];
-        let health = Health::of(&cluster(1, &[(1, false), (2, false), (3, false)]), all, Moves::default());
+        let health = Health::of(&cluster(1, &[(1, false), (2, false), (3, false)]), all, ReassignmentState::default());
         assert!(health.is_healthy(), "{health:?}");
         assert!(health.summary().ends_with("Health      healthy\n\n"));
         let rows = health.broker_rows();
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn a_broker_that_holds_replicas_and_is_not_listed_is_not_there() {
         let all = vec![partition(0, 1, &[1, 2]), partition(1, 3, &[1, 2]), partition(2, -1, &[1, 2])];
-        let health = Health::of(&cluster(2, &[(1, false), (2, false)]), all, Moves::default());
+        let health = Health::of(&cluster(2, &[(1, false), (2, false)]), all, ReassignmentState::default());
         assert_eq!(
             health.problems(),
             ["2 partitions without a leader", "1 partition under-replicated", "1 broker is offline"]
@@ -322,10 +322,10 @@ mod tests {
 
     #[test]
     fn a_cluster_without_a_controller_or_with_a_fenced_broker_is_not_healthy() {
-        let nobody = Health::of(&cluster(-1, &[(1, false)]), Vec::new(), Moves::default());
+        let nobody = Health::of(&cluster(-1, &[(1, false)]), Vec::new(), ReassignmentState::default());
         assert_eq!(nobody.problems(), ["no active controller"]);
         assert_eq!(nobody.json(1)["controller"], Value::Null);
-        let fenced = Health::of(&cluster(1, &[(1, false), (2, true)]), Vec::new(), Moves::default());
+        let fenced = Health::of(&cluster(1, &[(1, false), (2, true)]), Vec::new(), ReassignmentState::default());
         assert_eq!(fenced.problems(), ["1 broker is offline"]);
     }
 
@@ -335,7 +335,7 @@ mod tests {
         assert_eq!(behind.row()[5], "2 behind");
         behind.lag.insert(2, 1523);
         assert_eq!((behind.row()[5].as_str(), &behind.json()["lag"]), ("2 behind by 1523", &json!({"2": 1523})));
-        let health = Health::of(&cluster(1, &[(1, false), (2, false), (3, false)]), vec![behind], Moves::default());
+        let health = Health::of(&cluster(1, &[(1, false), (2, false), (3, false)]), vec![behind], ReassignmentState::default());
         assert_eq!(health.problems(), ["1 partition under-replicated"]);
     }
 
@@ -343,7 +343,7 @@ mod tests {
     fn two_replicas_are_named_and_no_fault() {
         let two = |topic: &str| Partition { topic: topic.to_owned(), replicas: vec![1, 2], ..partition(0, 1, &[1, 2]) };
         let all = vec![partition(0, 1, &[1, 2, 3]), two("a"), two("b")];
-        let health = Health::of(&cluster(1, &[(1, false), (2, false), (3, false)]), all, Moves::default());
+        let health = Health::of(&cluster(1, &[(1, false), (2, false), (3, false)]), all, ReassignmentState::default());
         assert!(health.is_healthy());
         let json = health.json(1);
         assert_eq!((&json["two_replica_topics"], &json["two_replicas"]), (&json!(2), &json!(["a"])));
@@ -357,9 +357,9 @@ mod tests {
     #[test]
     fn replicas_on_the_move_are_shown_and_do_not_lack() {
         let moving = Partition { replicas: vec![1, 2, 3, 4], offline: Vec::new(), ..partition(0, 1, &[1, 2, 3]) };
-        let under_way = vec![Move { topic: "t".to_owned(), partition: 0, adding: vec![4], removing: vec![3] }];
+        let under_way = vec![Reassignment { topic: "t".to_owned(), partition: 0, adding: vec![4], removing: vec![3] }];
         let brokers = cluster(1, &[(1, false), (2, false), (3, true), (4, false)]);
-        let moves = Moves { under_way, drained: vec![3, 4] };
+        let moves = ReassignmentState { under_way, drained: vec![3, 4] };
         let health = Health::of(&brokers, vec![moving], moves);
         assert_eq!(health.problems(), ["1 broker is offline"]);
         assert_eq!(health.broker_rows()[2][5], "offline, draining");
@@ -367,7 +367,7 @@ mod tests {
         let json = health.json(20);
         assert_eq!(json["moving"], json!([{"topic": "t", "partition": 0, "adding": [4], "removing": [3]}]));
         assert_eq!((&json["moving_partitions"], health.replicas_on(3)), (&json!(1), 1));
-        let empty = Health::of(&brokers, Vec::new(), Moves { drained: vec![3], ..Moves::default() });
+        let empty = Health::of(&brokers, Vec::new(), ReassignmentState { drained: vec![3], ..ReassignmentState::default() });
         assert_eq!(empty.broker_rows()[2][5], "offline, drained");
     }
 }

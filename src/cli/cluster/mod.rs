@@ -11,7 +11,7 @@ mod unsafe_recover;
 mod upgrade;
 
 pub(super) use status::BROKER_RESOURCE;
-pub(super) use upgrade::levels;
+pub(super) use upgrade::fetch_cluster_versions;
 
 use clap::Subcommand;
 

@@ -11,8 +11,8 @@ use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::UnregisterBrokerRequest;
 
-const LOOKS: u32 = 6;
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_ATTEMPTS: u32 = 6;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Permanently remove a drained, stopped broker from the cluster.
 #[derive(Debug, clap::Args)]
@@ -35,31 +35,31 @@ pub struct Args {
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     if !args.force && is_running(&mut client, args.broker).await? {
-        return Err(refused(
+        return Err(removal_error(
             args.broker,
             ErrorCode::POLICY_VIOLATION,
             Some("the broker is running: stop it first, or pass --force to make it shut down".to_owned()),
         ));
     }
-    let response = client.ask_controller(&UnregisterBrokerRequest { broker_id: args.broker }).await?;
+    let response = client.call_controller(&UnregisterBrokerRequest { broker_id: args.broker }).await?;
     if response.error_code.is_error() {
-        return Err(refused(args.broker, response.error_code, response.error_message.map(|it| it.to_string())));
+        return Err(removal_error(args.broker, response.error_code, response.error_message.map(|it| it.to_string())));
     }
     Ok(())
 }
 
 /// Returns whether a broker is running. Polls several times, because the cluster takes a moment to notice that a broker has stopped.
 async fn is_running(client: &mut Client, broker: i32) -> Result<bool, Failure> {
-    for _ in 0..LOOKS {
+    for _ in 0..POLL_ATTEMPTS {
         let cluster = describe(client).await?;
         if !cluster.brokers.iter().any(|listed| listed.broker_id == broker && !listed.is_fenced) {
             return Ok(false);
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(true)
 }
 
-fn refused(broker: i32, code: ErrorCode, message: Option<String>) -> Failure {
+fn removal_error(broker: i32, code: ErrorCode, message: Option<String>) -> Failure {
     Failure::Client(ClientError::Refused { what: format!("removing broker {broker}"), code, message })
 }

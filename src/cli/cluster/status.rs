@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::health::{Health, Move, Moves, Partition};
-use super::upgrade::levels;
+use super::health::{Health, Reassignment, ReassignmentState, Partition};
+use super::upgrade::fetch_cluster_versions;
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use crate::cli::value;
@@ -28,7 +28,7 @@ use crate::protocol::messages::{
 /// The resource type of a broker in DescribeConfigs and AlterConfigs.
 pub(in crate::cli) const BROKER_RESOURCE: i8 = 4;
 /// The polling interval of `--watch`.
-const WATCH_EVERY: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a broker may take to report its free space.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The DescribeCluster endpoint type for brokers.
@@ -69,7 +69,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         return watch(args).await;
     }
     let mut client = args.connect.client().await?;
-    let health = measured(&mut client, args.limit).await?;
+    let health = fetch_detailed_health(&mut client, args.limit).await?;
     print(&health, args)?;
     if health.is_healthy() { Ok(()) } else { Err(Failure::Unhealthy) }
 }
@@ -78,7 +78,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 async fn watch(args: &Args) -> Result<(), Failure> {
     let mut client = None;
     loop {
-        match look_with(&mut client, args).await {
+        match poll_health(&mut client, args).await {
             Ok(health) => {
                 print(&health, args)?;
                 if args.exit_when_healthy && health.is_healthy() {
@@ -88,28 +88,28 @@ async fn watch(args: &Args) -> Result<(), Failure> {
             Err(Failure::Client(error)) if error.is_retriable() => eprintln!("ottla: {error}"),
             Err(failure) => return Err(failure),
         }
-        sleep(WATCH_EVERY).await;
+        sleep(WATCH_INTERVAL).await;
         if args.format == Format::Table {
             print_text("\n")?;
         }
     }
 }
 
-async fn look_with(kept: &mut Option<Client>, args: &Args) -> Result<Health, Failure> {
+async fn poll_health(kept: &mut Option<Client>, args: &Args) -> Result<Health, Failure> {
     let mut client = match kept.take() {
         Some(client) => client,
         None => args.connect.client().await?,
     };
-    let health = measured(&mut client, args.limit).await?;
+    let health = fetch_detailed_health(&mut client, args.limit).await?;
     *kept = Some(client);
     Ok(health)
 }
 
 /// Returns the cluster's health, including full disks and the replica lag of the first `limit` under-replicated partitions.
-pub(in crate::cli) async fn measured(client: &mut Client, limit: usize) -> Result<Health, ClientError> {
-    let mut health = look(client).await?;
+pub(in crate::cli) async fn fetch_detailed_health(client: &mut Client, limit: usize) -> Result<Health, ClientError> {
+    let mut health = fetch_health(client).await?;
     let shown = health.under_replicated.len().min(limit);
-    measure(client, &mut health.under_replicated[..shown]).await;
+    measure_replica_lag(client, &mut health.under_replicated[..shown]).await;
     find_full_disks(client, &mut health).await;
     Ok(health)
 }
@@ -118,7 +118,7 @@ pub(in crate::cli) async fn measured(client: &mut Client, limit: usize) -> Resul
 async fn find_full_disks(client: &mut Client, health: &mut Health) {
     let up = health.brokers.iter().filter(|(_, broker)| broker.is_up);
     let requests = up.map(|(id, _)| (*id, DescribeLogDirsRequest { topics: Some(Vec::new()) })).collect();
-    for (id, response) in client.ask_each(requests, client.timeout().min(SPACE_TIMEOUT)).await {
+    for (id, response) in client.call_each(requests, client.timeout().min(SPACE_TIMEOUT)).await {
         let spaces = response.into_iter().flat_map(|response| response.results).filter_map(|directory| {
             let (total_bytes, free_bytes) =
                 (directory.total_bytes.try_into().ok()?, directory.usable_bytes.try_into().ok()?);
@@ -130,7 +130,7 @@ async fn find_full_disks(client: &mut Client, health: &mut Health) {
 }
 
 /// Computes replica lag from the log end offsets of the leaders and their out-of-sync followers. The lag stays unknown if a broker does not respond.
-async fn measure(client: &mut Client, partitions: &mut [Partition]) {
+async fn measure_replica_lag(client: &mut Client, partitions: &mut [Partition]) {
     let mut asked: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
         let behind = partition.missing().filter(|broker| !partition.offline.contains(broker));
@@ -149,7 +149,7 @@ async fn measure(client: &mut Client, partitions: &mut [Partition]) {
         };
         let topics = places.into_iter().map(topic).collect();
         let request = ListOffsetsRequest { replica_id: THIS_REPLICA, topics, ..ListOffsetsRequest::default() };
-        let Ok(response) = client.ask_broker(broker, &request).await else { continue };
+        let Ok(response) = client.call_broker(broker, &request).await else { continue };
         for topic in response.topics {
             let found = topic.partitions.iter().filter(|found| !found.error_code.is_error());
             ends.extend(found.map(|it| ((broker, topic.name.to_string(), it.partition_index), it.offset)));
@@ -165,18 +165,18 @@ async fn measure(client: &mut Client, partitions: &mut [Partition]) {
 }
 
 /// Returns the cluster's health, without replica lag or disk usage.
-pub(in crate::cli) async fn look(client: &mut Client) -> Result<Health, ClientError> {
+pub(in crate::cli) async fn fetch_health(client: &mut Client) -> Result<Health, ClientError> {
     let cluster = describe(client).await?;
     let partitions = partitions(client).await?;
-    let moves = Moves { under_way: under_way(client).await?, drained: drained(client, &cluster).await? };
+    let moves = ReassignmentState { under_way: list_reassignments(client).await?, drained: drained(client, &cluster).await? };
     let mut health = Health::of(&cluster, partitions, moves);
-    health.levels = levels(client).await?;
+    health.levels = fetch_cluster_versions(client).await?;
     Ok(health)
 }
 
 /// Returns all partitions.
 pub(super) async fn partitions(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
-    match described(client).await {
+    match describe_partitions(client).await {
         // Older brokers do not support DescribeTopicPartitions, so fall back to Metadata.
         Err(ClientError::Version { .. }) => {
             Ok(client.metadata(None, false).await?.topics.into_iter().flat_map(of_metadata).collect())
@@ -186,15 +186,15 @@ pub(super) async fn partitions(client: &mut Client) -> Result<Vec<Partition>, Cl
 }
 
 /// Returns the ongoing partition reassignments.
-pub(in crate::cli) async fn under_way(client: &mut Client) -> Result<Vec<Move>, ClientError> {
-    let response = match client.ask_controller(&ListPartitionReassignmentsRequest::default()).await {
+pub(in crate::cli) async fn list_reassignments(client: &mut Client) -> Result<Vec<Reassignment>, ClientError> {
+    let response = match client.call_controller(&ListPartitionReassignmentsRequest::default()).await {
         // A broker that does not support this API has no reassignments.
         Err(ClientError::Version { .. }) => return Ok(Vec::new()),
         response => response?,
     };
     let of_topic = |topic: OngoingTopicReassignment| {
         let name = topic.name.to_string();
-        topic.partitions.into_iter().map(move |it| Move {
+        topic.partitions.into_iter().map(move |it| Reassignment {
             topic: name.clone(),
             partition: it.partition_index,
             adding: it.adding_replicas,
@@ -212,7 +212,7 @@ async fn drained(client: &mut Client, cluster: &DescribeClusterResponse) -> Resu
         configuration_keys: Some(vec![DRAIN.into()]),
     };
     let resources = cluster.brokers.iter().map(resource).collect();
-    let response = client.ask(&DescribeConfigsRequest { resources, ..Default::default() }).await?;
+    let response = client.call_any(&DescribeConfigsRequest { resources, ..Default::default() }).await?;
     let is_drained = |result: &DescribeConfigsResult| {
         result.configs.iter().any(|config| &*config.name == DRAIN && config.value.as_deref() == Some("true"))
     };
@@ -228,7 +228,7 @@ pub(in crate::cli) async fn describe(client: &mut Client) -> Result<DescribeClus
         0 | 1 => request,
         _ => DescribeClusterRequest { include_fenced_brokers: true, ..request },
     };
-    let cluster = client.ask(&request).await?;
+    let cluster = client.call_any(&request).await?;
     if cluster.error_code.is_error() {
         let connection = client.any().await?;
         return Err(connection.refused("DescribeCluster", cluster.error_code, cluster.error_message.as_deref()));
@@ -237,15 +237,15 @@ pub(in crate::cli) async fn describe(client: &mut Client) -> Result<DescribeClus
 }
 
 /// Returns all partitions, fetched page by page.
-async fn described(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
+async fn describe_partitions(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
     let mut request = DescribeTopicPartitionsRequest { response_partition_limit: 2000, ..Default::default() };
     let mut partitions = Vec::new();
     loop {
-        let page = client.ask(&request).await?;
+        let page = client.call_any(&request).await?;
         partitions.extend(page.topics.into_iter().flat_map(of_description));
         match page.next_cursor {
             // Require the cursor to advance, or the loop might never end.
-            Some(next) if request.cursor.as_ref().is_none_or(|last| is_behind(&next, last)) => {
+            Some(next) if request.cursor.as_ref().is_none_or(|last| cursor_advanced(&next, last)) => {
                 request.cursor = Some(next)
             }
             _ => return Ok(partitions),
@@ -253,7 +253,7 @@ async fn described(client: &mut Client) -> Result<Vec<Partition>, ClientError> {
     }
 }
 
-fn is_behind(next: &Cursor, last: &Cursor) -> bool {
+fn cursor_advanced(next: &Cursor, last: &Cursor) -> bool {
     (&*next.topic_name, next.partition_index) > (&*last.topic_name, last.partition_index)
 }
 
@@ -304,7 +304,7 @@ fn print(health: &Health, args: &Args) -> Result<(), Failure> {
     }
     if !health.moving.is_empty() {
         print_text(&format!("\nReassigning: {} of {} partitions\n", health.moving.len(), health.partitions))?;
-        let rows: Vec<_> = health.moving.iter().take(args.limit).map(Move::row).collect();
+        let rows: Vec<_> = health.moving.iter().take(args.limit).map(Reassignment::row).collect();
         print_table(["TOPIC", "PARTITION", "TO", "FROM"], &rows)?;
     }
     if let Some(warning) = health.warning(args.limit) {

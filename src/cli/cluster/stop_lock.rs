@@ -19,7 +19,7 @@ const SESSION_TIMEOUTS_MS: [i32; 3] = [120_000, 30_000, 10_000];
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The broker that holds the lock, if it is known.
-pub(super) struct Holder(pub(super) Option<i32>);
+pub(super) struct LockHolder(pub(super) Option<i32>);
 
 pub(super) struct StopLock {
     member_id: Text,
@@ -28,11 +28,11 @@ pub(super) struct StopLock {
 }
 
 /// Acquires or renews the lock for a broker.
-pub(super) async fn acquire(client: &mut Client, broker: i32) -> Result<Result<StopLock, Holder>, ClientError> {
-    let mine = format!("{broker}@{}", started(client, broker).await?);
+pub(super) async fn acquire(client: &mut Client, broker: i32) -> Result<Result<StopLock, LockHolder>, ClientError> {
+    let mine = format!("{broker}@{}", broker_start_time(client, broker).await?);
     let coordinator = client.coordinator(GROUP).await?;
     let request = DescribeGroupsRequest { groups: vec![GROUP.into()], ..Default::default() };
-    let group = client.ask_broker(coordinator, &request).await?.groups.pop().unwrap_or_default();
+    let group = client.call_broker(coordinator, &request).await?.groups.pop().unwrap_or_default();
     if group.error_code != ErrorCode::GROUP_ID_NOT_FOUND {
         check("DescribeGroups", group.error_code)?;
     }
@@ -44,8 +44,8 @@ pub(super) async fn acquire(client: &mut Client, broker: i32) -> Result<Result<S
         let Some((holder, start)) = name.split_once('@').filter(|_| *name != *mine) else { continue };
         let Ok(holder) = holder.parse() else { continue };
         let was_removed = describe(client).await?.brokers.iter().all(|it| it.broker_id != holder);
-        if !was_removed && !started(client, holder).await.is_ok_and(|now| now.to_string() != start) {
-            return Ok(Err(Holder(Some(holder))));
+        if !was_removed && !broker_start_time(client, holder).await.is_ok_and(|now| now.to_string() != start) {
+            return Ok(Err(LockHolder(Some(holder))));
         }
         // Release by member id, so that a newer holder of the lock is never removed.
         StopLock { member_id: member.member_id, was_held: false }.release(client).await?;
@@ -54,7 +54,7 @@ pub(super) async fn acquire(client: &mut Client, broker: i32) -> Result<Result<S
     Ok(join(client, coordinator, mine.into())
         .await?
         .map(|member_id| StopLock { member_id, was_held })
-        .ok_or(Holder(None)))
+        .ok_or(LockHolder(None)))
 }
 
 /// Joins the lock's group and returns the member id, or `None` if another broker won the race.
@@ -88,7 +88,7 @@ async fn join(client: &mut Client, coordinator: i32, name: Text) -> Result<Optio
         group_instance_id: Some(name),
         ..Default::default()
     };
-    match client.ask_broker(coordinator, &request).await?.error_code {
+    match client.call_broker(coordinator, &request).await?.error_code {
         code if is_lost_race(code) => Ok(None),
         code => check("SyncGroup", code).map(|()| Some(joined.member_id)),
     }
@@ -115,7 +115,7 @@ impl StopLock {
         let members = vec![MemberIdentity { member_id: self.member_id, ..Default::default() }];
         let request = LeaveGroupRequest { group_id: GROUP.into(), members, ..Default::default() };
         let coordinator = client.coordinator(GROUP).await?;
-        check("LeaveGroup", client.ask_broker(coordinator, &request).await?.error_code)
+        check("LeaveGroup", client.call_broker(coordinator, &request).await?.error_code)
     }
 }
 
@@ -124,6 +124,6 @@ fn check(api: &str, code: ErrorCode) -> Result<(), ClientError> {
 }
 
 /// Returns the start time of a broker's process, or 0 if the broker's version does not report it.
-async fn started(client: &mut Client, broker: i32) -> Result<i64, ClientError> {
+async fn broker_start_time(client: &mut Client, broker: i32) -> Result<i64, ClientError> {
     Ok(client.report(broker).await?.map_or(0, |report| report.started_ms))
 }

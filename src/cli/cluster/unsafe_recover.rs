@@ -10,11 +10,11 @@ use super::super::data_dir;
 use super::super::exit::Exit;
 use super::drain::SET;
 use super::health::Partition;
-use super::status::{BROKER_RESOURCE, look};
-use crate::broker::unsafe_recover::{Named, Plan, unsafe_recover};
+use super::status::{BROKER_RESOURCE, fetch_health};
+use crate::broker::unsafe_recover::{NamedPartition, RecoveryPlan, unsafe_recover};
 use crate::cli::value;
 use crate::ids::BrokerId;
-use crate::machine::controller::configs::GIVEN_UP;
+use crate::machine::controller::configs::DECLARE_LOST;
 use crate::protocol::messages::IncrementalAlterConfigsRequest;
 use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
@@ -81,10 +81,10 @@ pub fn run(args: &Args) -> Exit {
 /// Declares the brokers lost in a running cluster, after validating that the controller accepts this for all of them.
 async fn recover_running(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    give_up(&mut client, args, true).await?;
-    let health = look(&mut client).await?;
+    declare_lost(&mut client, args, true).await?;
+    let health = fetch_health(&mut client).await?;
     if args.apply {
-        give_up(&mut client, args, false).await?;
+        declare_lost(&mut client, args, false).await?;
     }
 
     let left = |partition: &Partition| -> Vec<BrokerId> {
@@ -101,7 +101,7 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
         let (refounded, gone) = partitions_as_json(&refounded, &gone);
         return print_json(&json!({"applied": args.apply, "lost": args.lost, "refounded": refounded, "gone": gone}));
     }
-    print_fates(&refounded, &gone)?;
+    print_partition_outcomes(&refounded, &gone)?;
     print_text(match args.apply {
         true => {
             "Done. The recovered partitions will be available in a few seconds. A broker that was declared lost is rejected with its old data directory: start it with an empty one. \
@@ -114,14 +114,14 @@ async fn recover_running(args: &Args) -> Result<(), Failure> {
     })
 }
 
-async fn give_up(client: &mut Client, args: &Args, validate_only: bool) -> Result<(), Failure> {
+async fn declare_lost(client: &mut Client, args: &Args, validate_only: bool) -> Result<(), Failure> {
     let resource = |broker: &i32| AlterConfigsResource {
         resource_type: BROKER_RESOURCE,
         resource_name: broker.to_string().into(),
-        configs: vec![AlterableConfig { name: GIVEN_UP.into(), config_operation: SET, value: Some("true".into()) }],
+        configs: vec![AlterableConfig { name: DECLARE_LOST.into(), config_operation: SET, value: Some("true".into()) }],
     };
     let resources = args.lost.iter().map(resource).collect();
-    let response = client.ask_controller(&IncrementalAlterConfigsRequest { resources, validate_only }).await?;
+    let response = client.call_controller(&IncrementalAlterConfigsRequest { resources, validate_only }).await?;
     match response.responses.into_iter().find(|response| response.error_code.is_error()) {
         None => Ok(()),
         Some(refused) => Err(Failure::Client(ClientError::Refused {
@@ -139,7 +139,7 @@ fn ids(brokers: &[BrokerId]) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn print(plan: &Plan, applied: bool, format: Format) -> Result<(), Failure> {
+fn print(plan: &RecoveryPlan, applied: bool, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return print_json(&as_json(plan, applied));
     }
@@ -151,7 +151,7 @@ fn print(plan: &Plan, applied: bool, format: Format) -> Result<(), Failure> {
         ids(&plan.lost),
         ids(&plan.left)
     ))?;
-    print_fates(&plan.recovered, &plan.gone)?;
+    print_partition_outcomes(&plan.recovered, &plan.gone)?;
     print_text(&format!(
         "Majority intact: {}. Recovered from surviving replicas (records that only the lost brokers had are gone): {}. No surviving replica: {}.\n",
         partitions(plan.whole),
@@ -172,8 +172,8 @@ fn print(plan: &Plan, applied: bool, format: Format) -> Result<(), Failure> {
 }
 
 /// Prints the recovery outcome of each partition that has lost its majority.
-fn print_fates(refounded: &[(Named, Vec<BrokerId>)], gone: &[Named]) -> Result<(), Failure> {
-    let row = |what: &str, (topic, partition): &Named, left: &[BrokerId]| {
+fn print_partition_outcomes(refounded: &[(NamedPartition, Vec<BrokerId>)], gone: &[NamedPartition]) -> Result<(), Failure> {
+    let row = |what: &str, (topic, partition): &NamedPartition, left: &[BrokerId]| {
         [topic.clone(), partition.to_string(), what.to_owned(), ids(left)]
     };
     let mut rows: Vec<_> =
@@ -188,8 +188,8 @@ fn print_fates(refounded: &[(Named, Vec<BrokerId>)], gone: &[Named]) -> Result<(
 }
 
 fn partitions_as_json(
-    refounded: &[(Named, Vec<BrokerId>)],
-    gone: &[Named],
+    refounded: &[(NamedPartition, Vec<BrokerId>)],
+    gone: &[NamedPartition],
 ) -> (Vec<serde_json::Value>, Vec<serde_json::Value>) {
     let refounded = refounded
         .iter()
@@ -206,7 +206,7 @@ fn partitions(count: usize) -> String {
     if count == 1 { "1 partition".to_owned() } else { format!("{count} partitions") }
 }
 
-fn as_json(plan: &Plan, applied: bool) -> serde_json::Value {
+fn as_json(plan: &RecoveryPlan, applied: bool) -> serde_json::Value {
     let (refounded, gone) = partitions_as_json(&plan.recovered, &plan.gone);
     json!({"applied": applied, "cluster_id": plan.cluster_id, "broker": plan.me.0,
            "last_term": plan.last.map(|last| last.term.0), "last_index": plan.last.map(|last| last.index.0),

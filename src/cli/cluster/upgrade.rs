@@ -23,27 +23,27 @@ pub struct Args {
 
 /// The current cluster version, and the newest version that the queried broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Levels {
+pub(in crate::cli) struct ClusterVersions {
     pub(in crate::cli) now: i16,
     pub(in crate::cli) newest: i16,
 }
 
 /// Queries a broker for the current and newest supported cluster version. Returns `None` for Apache Kafka and for Ottla releases that predate cluster versions.
-pub(in crate::cli) async fn levels(client: &mut Client) -> Result<Option<Levels>, ClientError> {
+pub(in crate::cli) async fn fetch_cluster_versions(client: &mut Client) -> Result<Option<ClusterVersions>, ClientError> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..Default::default()
     };
-    let told = client.ask(&request).await?;
+    let told = client.call_any(&request).await?;
     let newest = told.supported_features.iter().find(|it| &*it.name == LEVEL_FEATURE).map(|it| it.max_version);
     let now = told.finalized_features.iter().find(|it| &*it.name == LEVEL_FEATURE).map(|it| it.max_version_level);
-    Ok(now.zip(newest).map(|(now, newest)| Levels { now, newest }))
+    Ok(now.zip(newest).map(|(now, newest)| ClusterVersions { now, newest }))
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let Some(Levels { now, newest }) = levels(&mut client).await? else {
+    let Some(ClusterVersions { now, newest }) = fetch_cluster_versions(&mut client).await? else {
         return print_text(
             "The queried broker does not support cluster versions: upgrade all brokers to a newer release first.\n",
         );
@@ -58,7 +58,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         FeatureUpdateKey { feature: LEVEL_FEATURE.into(), max_version_level: newest, ..FeatureUpdateKey::default() };
     let request =
         UpdateFeaturesRequest { feature_updates: vec![update], validate_only: !args.apply, ..Default::default() };
-    let response = client.ask(&request).await?;
+    let response = client.call_any(&request).await?;
     if response.error_code.is_error() {
         let connection = client.any().await?;
         let what = format!("raising the cluster version to {newest}");

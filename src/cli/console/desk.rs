@@ -15,16 +15,16 @@ use super::frame;
 use super::guard::{self, Access};
 use super::routes::{self, Route};
 use super::sessions::{Session, Sessions, secret};
-use super::sign_in::{self, SignIn};
-use super::site::Site;
-use super::visit::{Answer, Outcome, Visit, link};
+use super::sign_in::{self, LoginHandler};
+use super::site::ConsoleContext;
+use super::visit::{PageResponse, PageResult, PageRequest, link};
 use crate::admin::{PeerAddress, SMALL_BODY_BYTES, announced_bytes};
 use crate::cli::client::ClientError;
 use crate::cli::connect::Failure;
 use crate::cli::exit::Exit;
 
 /// The broker request timeouts for read-only pages and for changes.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeouts for a whole HTTP request and for receiving its form body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
@@ -48,20 +48,20 @@ const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
-pub(super) struct Desk {
-    site: Rc<Site>,
+pub(super) struct Dispatcher {
+    site: Rc<ConsoleContext>,
     sessions: Sessions,
     /// The shared session of anonymous users on this machine. It is separate from `strangers`, the session of all other anonymous users, so that they cannot learn its CSRF token.
     local: Rc<Session>,
     strangers: Rc<Session>,
-    sign_in: SignIn,
+    sign_in: LoginHandler,
     /// The confirmation messages of recent changes, keyed by the id in the redirect URL. They are kept on the server so that a crafted link cannot put text on a page.
     notices: RefCell<VecDeque<(String, String)>>,
 }
 
-impl Desk {
-    pub(super) fn new(site: Site) -> Self {
-        let (sessions, sign_in) = (Sessions::default(), SignIn::default());
+impl Dispatcher {
+    pub(super) fn new(site: ConsoleContext) -> Self {
+        let (sessions, sign_in) = (Sessions::default(), LoginHandler::default());
         let (local, strangers) = (Session::new(None), Session::new(None));
         Self { site: Rc::new(site), sessions, local, strangers, sign_in, notices: RefCell::default() }
     }
@@ -72,7 +72,7 @@ impl Desk {
         self.strangers.sweep();
     }
 
-    pub(super) async fn answer(&self, request: Request) -> Response {
+    pub(super) async fn handle_request(&self, request: Request) -> Response {
         let late = || (StatusCode::GATEWAY_TIMEOUT, "The brokers did not respond in time.\n").into_response();
         let mut response = timeout(REQUEST_TIMEOUT, self.check(request)).await.unwrap_or_else(|_| late());
         for (name, value) in HEADERS {
@@ -101,7 +101,7 @@ impl Desk {
         let (site, path) = (Rc::clone(&self.site), head.uri.path().to_owned());
         let has_tls =
             site.has_tls || head.headers.get(header::ORIGIN).is_some_and(|it| it.as_bytes().starts_with(b"https:"));
-        let mut visit = Visit { site, session, access, has_tls, path, fields: Vec::new() };
+        let mut visit = PageRequest { site, session, access, has_tls, path, fields: Vec::new() };
         if !is_change {
             visit.fields = fields(head.uri.query().unwrap_or_default().as_bytes());
             return self.route(&visit, false).await;
@@ -139,10 +139,10 @@ impl Desk {
         cookies.filter(|(known, _)| *known == name).find_map(|(_, cookie)| self.sessions.find(cookie))
     }
 
-    async fn route(&self, visit: &Visit, is_change: bool) -> Response {
+    async fn route(&self, visit: &PageRequest, is_change: bool) -> Response {
         match (visit.path.as_str(), is_change) {
-            ("/sign-in", false) => return sign_in::ask(visit, StatusCode::OK),
-            ("/sign-out", true) => return sign_in::leave(visit, &self.sessions),
+            ("/sign-in", false) => return sign_in::login_page(visit, StatusCode::OK),
+            ("/sign-out", true) => return sign_in::logout(visit, &self.sessions),
             _ => {}
         }
 
@@ -152,11 +152,11 @@ impl Desk {
         if visit.access < route.needs {
             return match is_change {
                 true => frame::problem(visit, StatusCode::FORBIDDEN, "Nothing was changed: sign in first."),
-                false => sign_in::ask(visit, StatusCode::FORBIDDEN),
+                false => sign_in::login_page(visit, StatusCode::FORBIDDEN),
             };
         }
 
-        let outcome = if is_change { self.change(visit, route).await } else { self.look(visit, route).await };
+        let outcome = if is_change { self.run_change(visit, route).await } else { self.run_page(visit, route).await };
         match outcome {
             Ok(answer) => self.respond(visit, answer),
             Err(failure) => self.fail(visit, &failure),
@@ -164,7 +164,7 @@ impl Desk {
     }
 
     /// Runs a read-only page handler with the session's cached client, or with a new client.
-    async fn look(&self, visit: &Visit, route: &Route) -> Outcome {
+    async fn run_page(&self, visit: &PageRequest, route: &Route) -> PageResult {
         let mut kept = visit.session.take_client();
         if let Some((client, _)) = &mut kept {
             let before = client.brokers().clone();
@@ -176,7 +176,7 @@ impl Desk {
 
         let (mut client, connected) = match kept {
             Some(kept) => kept,
-            None => (self.site.connect(visit.session.login.as_ref(), LOOK_TIMEOUT).await?, Instant::now()),
+            None => (self.site.connect(visit.session.login.as_ref(), READ_TIMEOUT).await?, Instant::now()),
         };
         client.set_reads_committed(false);
         let answer = (route.run)(visit, &mut client).await?;
@@ -185,27 +185,27 @@ impl Desk {
     }
 
     /// Runs a change handler with a new client. Changes are never retried, so they cannot risk a stale connection.
-    async fn change(&self, visit: &Visit, route: &Route) -> Outcome {
+    async fn run_change(&self, visit: &PageRequest, route: &Route) -> PageResult {
         let mut client = self.site.connect(visit.session.login.as_ref(), CHANGE_TIMEOUT).await?;
         (route.run)(visit, &mut client).await
     }
 
-    fn respond(&self, visit: &Visit, answer: Answer) -> Response {
+    fn respond(&self, visit: &PageRequest, answer: PageResponse) -> Response {
         let mut notices = self.notices.borrow_mut();
         match answer {
-            Answer::Page { title, body } => {
+            PageResponse::Page { title, body } => {
                 let notice =
                     notices.iter().find(|(id, _)| id == visit.field("done")).map(|(_, notice)| notice.as_str());
                 frame::page(visit, StatusCode::OK, &title, notice, &body)
             }
-            Answer::Done { notice, next } => {
+            PageResponse::Done { notice, next } => {
                 let id = secret();
                 let next = if next.contains('?') { format!("{next}&done={id}") } else { link(&next, &[("done", &id)]) };
                 notices.push_front((id, notice));
                 notices.truncate(NOTICES_MAX);
                 Redirect::to(&next).into_response()
             }
-            Answer::File { name, bytes } => {
+            PageResponse::File { name, bytes } => {
                 let kind = (header::CONTENT_TYPE, "application/octet-stream".to_owned());
                 ([kind, (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))], bytes)
                     .into_response()
@@ -213,7 +213,7 @@ impl Desk {
         }
     }
 
-    fn fail(&self, visit: &Visit, failure: &Failure) -> Response {
+    fn fail(&self, visit: &PageRequest, failure: &Failure) -> Response {
         if matches!(failure, Failure::Client(ClientError::Denied { .. })) && visit.session.login.is_some() {
             // The password was changed, or the token has expired.
             self.sessions.end(&visit.session);
@@ -221,14 +221,14 @@ impl Desk {
         }
 
         let status = match failure.exit() {
-            _ if failure.lacks_right() => StatusCode::FORBIDDEN,
+            _ if failure.is_unauthorized() => StatusCode::FORBIDDEN,
             Exit::Usage => StatusCode::BAD_REQUEST,
             Exit::NotFound => StatusCode::NOT_FOUND,
             Exit::Unreachable => StatusCode::BAD_GATEWAY,
             _ => StatusCode::CONFLICT,
         };
         let mut why = failure.to_string();
-        if failure.lacks_right() {
+        if failure.is_unauthorized() {
             why = format!("{}. An administrator can find out why with `ottla acl why`.", why.trim_end_matches('.'));
         }
         frame::problem(visit, status, &why)

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use super::guard::Access;
-use super::visit::Visit;
+use super::visit::PageRequest;
 
 /// The navigation sections. Each has a name, a main page, and the path prefixes of its other pages.
 const SECTIONS: [(&str, &str, &[&str]); 9] = [
@@ -32,11 +32,11 @@ pub(super) fn asset(path: &str) -> Option<(&'static str, &'static str)> {
     }
 }
 
-pub(super) fn problem(visit: &Visit, status: StatusCode, why: &str) -> Response {
+pub(super) fn problem(visit: &PageRequest, status: StatusCode, why: &str) -> Response {
     page(visit, status, "Request failed", None, &html! { p #problem .problem role="alert" { (why) } })
 }
 
-pub(super) fn page(visit: &Visit, status: StatusCode, title: &str, notice: Option<&str>, body: &Markup) -> Response {
+pub(super) fn page(visit: &PageRequest, status: StatusCode, title: &str, notice: Option<&str>, body: &Markup) -> Response {
     let whole = html! {
         (DOCTYPE)
         html lang="en" {
@@ -63,7 +63,7 @@ pub(super) fn page(visit: &Visit, status: StatusCode, title: &str, notice: Optio
     (status, [(header::CONTENT_TYPE, "text/html; charset=utf-8")], whole.into_string()).into_response()
 }
 
-fn top(visit: &Visit) -> Markup {
+fn top(visit: &PageRequest) -> Markup {
     let site = &visit.site;
     let is_in = |home: &str, others: &[&str]| visit.path == home || others.iter().any(|it| visit.path.starts_with(it));
     html! {

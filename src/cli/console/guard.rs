@@ -7,10 +7,10 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 
-use super::site::Site;
+use super::site::ConsoleContext;
 
 /// Headers that indicate a proxy. A proxy may connect from this machine on behalf of remote users.
-const OF_PROXIES: [&str; 6] =
+const PROXY_HEADERS: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// The access level that the console grants to a user. The brokers' ACLs apply in addition.
@@ -29,14 +29,14 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the host of `host:port`, in lower case.
-fn name_in(authority: &str) -> Option<String> {
+fn host_of(authority: &str) -> Option<String> {
     let parsed: Authority = authority.parse().ok().filter(|_| !authority.contains('@'))?;
     Some(parsed.host().trim_matches(['[', ']']).to_ascii_lowercase())
 }
 
 /// Checks that the request is addressed to this console, and returns the access level for an anonymous user.
-pub(super) fn admit(site: &Site, headers: &HeaderMap) -> Result<Access, String> {
-    let host = text(headers, header::HOST.as_str()).and_then(name_in).ok_or("The request has no valid Host header.")?;
+pub(super) fn admit(site: &ConsoleContext, headers: &HeaderMap) -> Result<Access, String> {
+    let host = text(headers, header::HOST.as_str()).and_then(host_of).ok_or("The request has no valid Host header.")?;
     let address = host.parse::<IpAddr>().ok();
     let is_own = site.own_hosts.contains(&host) || site.named_hosts.contains(&host);
     if address.is_none() && host != "localhost" && !is_own {
@@ -46,12 +46,12 @@ pub(super) fn admit(site: &Site, headers: &HeaderMap) -> Result<Access, String> 
     }
 
     // Other sites may link here. Any other cross-site request could leak information through its response time.
-    if is_from_elsewhere(headers) && text(headers, "sec-fetch-dest") != Some("document") {
+    if is_cross_site(headers) && text(headers, "sec-fetch-dest") != Some("document") {
         return Err("This console does not accept cross-site requests.".to_owned());
     }
 
     let is_direct = (host == "localhost" || address.is_some_and(|address| address.is_loopback()))
-        && !OF_PROXIES.iter().any(|name| headers.contains_key(*name));
+        && !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
     Ok(match &site.open {
         None => Access::None,
         Some(_) if site.has_token => Access::None,
@@ -62,38 +62,38 @@ pub(super) fn admit(site: &Site, headers: &HeaderMap) -> Result<Access, String> 
     })
 }
 
-fn is_from_elsewhere(headers: &HeaderMap) -> bool {
+fn is_cross_site(headers: &HeaderMap) -> bool {
     text(headers, "sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"))
 }
 
 /// Returns whether a form was submitted from one of this console's pages, according to the browser's headers.
-pub(super) fn is_own_origin(site: &Site, headers: &HeaderMap) -> bool {
+pub(super) fn is_own_origin(site: &ConsoleContext, headers: &HeaderMap) -> bool {
     let is_own = |origin: &str| {
         let Some((_, authority)) = origin.split_once("://") else { return false };
         // A proxy may have rewritten `Host`, so the names in `admin.hosts` are accepted too.
         text(headers, header::HOST.as_str()).is_some_and(|host| host.eq_ignore_ascii_case(authority))
-            || name_in(authority).is_some_and(|name| site.named_hosts.contains(&name))
+            || host_of(authority).is_some_and(|name| site.named_hosts.contains(&name))
     };
-    !is_from_elsewhere(headers) && text(headers, header::ORIGIN.as_str()).is_none_or(is_own)
+    !is_cross_site(headers) && text(headers, header::ORIGIN.as_str()).is_none_or(is_own)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::client::Shortcut;
-    use crate::cli::console::site::Entrance;
+    use crate::cli::client::LocalRoute;
+    use crate::cli::console::site::ConsoleListener;
 
-    fn entrance(is_public: bool) -> Option<Entrance> {
-        Some(Entrance {
-            shortcut: Shortcut { advertised: String::new(), bound: String::new() },
+    fn entrance(is_public: bool) -> Option<ConsoleListener> {
+        Some(ConsoleListener {
+            shortcut: LocalRoute { advertised: String::new(), bound: String::new() },
             has_tls: false,
             is_public,
             certificate: crate::config::CertificateFiles::default(),
         })
     }
 
-    fn local() -> Site {
-        Site { is_local: true, open: entrance(false), named_hosts: vec!["kafka.example".to_owned()], ..Site::default() }
+    fn local() -> ConsoleContext {
+        ConsoleContext { is_local: true, open: entrance(false), named_hosts: vec!["kafka.example".to_owned()], ..ConsoleContext::default() }
     }
 
     fn headers(all: &[(&'static str, &str)]) -> HeaderMap {
@@ -102,12 +102,12 @@ mod tests {
 
     #[test]
     fn only_this_machines_own_browser_gets_everything_without_signing_in() {
-        let access = |site: &Site, host: &str| admit(site, &headers(&[("host", host)]));
+        let access = |site: &ConsoleContext, host: &str| admit(site, &headers(&[("host", host)]));
         for host in ["localhost:9644", "LOCALHOST", "127.0.0.1:1", "[::1]:9644"] {
             assert_eq!(access(&local(), host), Ok(Access::Full), "{host}");
-            assert_eq!(access(&Site { is_local: false, ..local() }, host), Ok(Access::Look), "{host}");
-            assert_eq!(access(&Site { has_token: true, ..local() }, host), Ok(Access::None), "{host}");
-            assert_eq!(access(&Site { open: None, ..local() }, host), Ok(Access::None), "{host}");
+            assert_eq!(access(&ConsoleContext { is_local: false, ..local() }, host), Ok(Access::Look), "{host}");
+            assert_eq!(access(&ConsoleContext { has_token: true, ..local() }, host), Ok(Access::None), "{host}");
+            assert_eq!(access(&ConsoleContext { open: None, ..local() }, host), Ok(Access::None), "{host}");
         }
         for host in ["kafka.example", "0.0.0.0:9644", "10.0.0.1"] {
             assert_eq!(access(&local(), host), Ok(Access::Look), "{host}");
@@ -121,9 +121,9 @@ mod tests {
 
     #[test]
     fn a_closed_cluster_shows_strangers_nothing_through_a_listener_on_loopback() {
-        let (site, host) = (Site { is_local: false, knows_users: true, ..local() }, headers(&[("host", "10.0.0.1")]));
+        let (site, host) = (ConsoleContext { is_local: false, knows_users: true, ..local() }, headers(&[("host", "10.0.0.1")]));
         assert_eq!(admit(&site, &host), Ok(Access::None));
-        assert_eq!(admit(&Site { open: entrance(true), ..site }, &host), Ok(Access::Look));
+        assert_eq!(admit(&ConsoleContext { open: entrance(true), ..site }, &host), Ok(Access::Look));
     }
 
     #[test]

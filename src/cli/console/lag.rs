@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::cli::client::{Client, ClientError};
 use crate::cli::group::offsets::{Partition, PartitionProgress};
-use crate::metrics::report::Report;
+use crate::metrics::report::BrokerReport;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::list_groups::ListedGroup;
 use crate::protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -19,23 +19,23 @@ use crate::protocol::messages::{ListGroupsRequest, ListOffsetsRequest, OffsetFet
 use crate::protocol::wire::Request;
 
 const NO_HISTORY: &str = "rates, lag history and slow requests require the DescribeConfigs permission on the cluster.";
-const GROUPS_AT_ONCE: usize = 500;
+const GROUPS_PER_REQUEST: usize = 500;
 /// The time budget for fetching committed offsets. Any remaining groups are skipped once it is spent.
-const OFFSETS_WITHIN: Duration = Duration::from_secs(1);
+const OFFSETS_TIME_BUDGET: Duration = Duration::from_secs(1);
 /// The ListOffsets timestamps that select the start and the end of a log.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
 /// A listed group, with the id of its coordinator broker.
-pub(super) type Listed = (i32, ListedGroup);
+pub(super) type CoordinatedGroup = (i32, ListedGroup);
 /// Committed offsets by group.
 pub(super) type Offsets = BTreeMap<String, BTreeMap<Partition, i64>>;
 
 /// The start and end offsets of partitions.
 #[derive(Default)]
-pub(super) struct Bounds(BTreeMap<Partition, (i64, i64)>);
+pub(super) struct PartitionBounds(BTreeMap<Partition, (i64, i64)>);
 
-impl Bounds {
+impl PartitionBounds {
     pub(super) fn of(&self, topic: &str, partition: i32) -> Option<(i64, i64)> {
         self.0.get(&(topic.to_owned(), partition)).copied()
     }
@@ -61,14 +61,14 @@ pub(super) fn name_of(topic: &MetadataResponseTopic) -> &str {
 }
 
 /// Queries brokers for a page's data, and collects their errors as warnings.
-pub(super) struct Survey<'a> {
+pub(super) struct ClusterQuery<'a> {
     pub(super) client: &'a mut Client,
     pub(super) gaps: Vec<String>,
     /// The brokers that failed to respond. Later queries skip them.
     silent: BTreeSet<i32>,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> ClusterQuery<'a> {
     pub(super) fn new(client: &'a mut Client) -> Self {
         Self { client, gaps: Vec::new(), silent: BTreeSet::new() }
     }
@@ -78,7 +78,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns a broker's response, or records its error as a warning and returns `None`.
-    pub(super) fn note<T>(&mut self, broker: i32, told: Result<T, ClientError>) -> Option<T> {
+    pub(super) fn ok_or_warn<T>(&mut self, broker: i32, told: Result<T, ClientError>) -> Option<T> {
         let error = match told {
             Ok(told) => return Some(told),
             Err(error) => error,
@@ -96,28 +96,28 @@ impl<'a> Survey<'a> {
         None
     }
 
-    pub(super) async fn ask<R: Request>(&mut self, mut requests: Vec<(i32, R)>) -> Vec<(i32, R::Response)> {
+    pub(super) async fn query_brokers<R: Request>(&mut self, mut requests: Vec<(i32, R)>) -> Vec<(i32, R::Response)> {
         requests.retain(|(broker, _)| self.client.brokers().contains_key(broker) && !self.silent.contains(broker));
-        let answers = self.client.ask_each(requests, self.client.timeout()).await;
-        answers.into_iter().filter_map(|(broker, told)| Some((broker, self.note(broker, told)?))).collect()
+        let answers = self.client.call_each(requests, self.client.timeout()).await;
+        answers.into_iter().filter_map(|(broker, told)| Some((broker, self.ok_or_warn(broker, told)?))).collect()
     }
 
     /// Returns the metrics reports of all brokers that provide one.
-    pub(super) async fn reports(&mut self) -> BTreeMap<i32, Report> {
+    pub(super) async fn reports(&mut self) -> BTreeMap<i32, BrokerReport> {
         let mut reports = BTreeMap::new();
         for broker in self.brokers() {
             let told = self.client.report(broker).await;
-            reports.extend(self.note(broker, told).flatten().map(|report| (broker, report)));
+            reports.extend(self.ok_or_warn(broker, told).flatten().map(|report| (broker, report)));
         }
         reports
     }
 
     /// Returns all groups, sorted by name.
-    pub(super) async fn groups(&mut self) -> Vec<Listed> {
+    pub(super) async fn groups(&mut self) -> Vec<CoordinatedGroup> {
         let requests = self.brokers().into_iter().map(|broker| (broker, ListGroupsRequest::default())).collect();
         let mut groups = Vec::new();
-        for (broker, listed) in self.ask(requests).await {
-            self.note(
+        for (broker, listed) in self.query_brokers(requests).await {
+            self.ok_or_warn(
                 broker,
                 ClientError::check(&format!("listing the groups of broker {broker}"), listed.error_code, None),
             );
@@ -129,10 +129,10 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the groups' committed offsets in the topics selected by `is_wanted`. Omits groups that have no such offsets or that the user may not describe.
-    pub(super) async fn offsets(&mut self, groups: &[Listed], is_wanted: &dyn Fn(&str) -> bool) -> Offsets {
+    pub(super) async fn offsets(&mut self, groups: &[CoordinatedGroup], is_wanted: &dyn Fn(&str) -> bool) -> Offsets {
         let (mut offsets, began) = (Offsets::new(), Instant::now());
-        for some in groups.chunks(GROUPS_AT_ONCE) {
-            if began.elapsed() > OFFSETS_WITHIN {
+        for some in groups.chunks(GROUPS_PER_REQUEST) {
+            if began.elapsed() > OFFSETS_TIME_BUDGET {
                 self.gaps.push("there are too many offsets to fetch them for all groups".to_owned());
                 break;
             }
@@ -144,10 +144,10 @@ impl<'a> Survey<'a> {
                 requests.entry(*broker).or_default().groups.push(all);
             }
 
-            for (broker, response) in self.ask(requests.into_iter().collect()).await {
+            for (broker, response) in self.query_brokers(requests.into_iter().collect()).await {
                 for group in response.groups {
                     if group.error_code.is_error() {
-                        self.note(
+                        self.ok_or_warn(
                             broker,
                             ClientError::check(&format!("group {}", group.group_id), group.error_code, None),
                         );
@@ -168,15 +168,15 @@ impl<'a> Survey<'a> {
     }
 
     /// Fetches the metadata of the named topics, and returns the start and end offsets of their partitions.
-    pub(super) async fn bounds_by_name(&mut self, names: BTreeSet<&str>) -> Result<Bounds, ClientError> {
+    pub(super) async fn bounds_by_name(&mut self, names: BTreeSet<&str>) -> Result<PartitionBounds, ClientError> {
         let topics = self.client.metadata(Some(&Vec::from_iter(names)), false).await?.topics;
         Ok(self.bounds(&topics).await)
     }
 
-    pub(super) async fn bounds(&mut self, topics: &[MetadataResponseTopic]) -> Bounds {
+    pub(super) async fn bounds(&mut self, topics: &[MetadataResponseTopic]) -> PartitionBounds {
         let (starts, ends) = (self.positions(topics, EARLIEST).await, self.positions(topics, LATEST).await);
         let both = |(partition, start): (Partition, i64)| ends.get(&partition).map(|end| (partition, (start, *end)));
-        Bounds(starts.into_iter().filter_map(both).collect())
+        PartitionBounds(starts.into_iter().filter_map(both).collect())
     }
 
     async fn positions(&mut self, topics: &[MetadataResponseTopic], timestamp: i64) -> BTreeMap<Partition, i64> {
@@ -195,7 +195,7 @@ impl<'a> Survey<'a> {
         }
 
         let mut found = BTreeMap::new();
-        for topic in self.ask(requests.into_iter().collect()).await.into_iter().flat_map(|(_, told)| told.topics) {
+        for topic in self.query_brokers(requests.into_iter().collect()).await.into_iter().flat_map(|(_, told)| told.topics) {
             let known = topic.partitions.iter().filter(|it| !it.error_code.is_error());
             found.extend(known.map(|it| ((topic.name.to_string(), it.partition_index), it.offset)));
         }

@@ -18,7 +18,7 @@ const CHECKS_MAX: usize = 16;
 
 /// A channel that closes when the HTTP client stops waiting for the response.
 #[derive(Clone)]
-pub(super) struct Presence(pub(super) watch::Receiver<()>);
+pub(super) struct DisconnectSignal(pub(super) watch::Receiver<()>);
 
 /// A semaphore for each key that is in use.
 struct Permits<K>(RefCell<BTreeMap<K, Weak<Semaphore>>>);
@@ -51,7 +51,7 @@ impl LoginLimits {
     /// Runs a login check within the limits. Returns `None` if this address already has too many attempts in progress for this user, or if the client disconnects while queued.
     pub(super) async fn run<T, E>(
         &self,
-        (address, presence): (PeerAddress, Option<Presence>),
+        (address, presence): (PeerAddress, Option<DisconnectSignal>),
         user: &str,
         check: impl Future<Output = Result<T, E>>,
     ) -> Option<Result<T, E>> {
@@ -64,7 +64,7 @@ impl LoginLimits {
         };
         let gone = async {
             match presence {
-                Some(Presence(mut there)) => drop(there.changed().await),
+                Some(DisconnectSignal(mut there)) => drop(there.changed().await),
                 None => std::future::pending().await,
             }
         };
@@ -102,7 +102,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_attempt_whose_client_has_gone_is_not_checked() {
-        let gone = Presence(watch::channel(()).1);
+        let gone = DisconnectSignal(watch::channel(()).1);
         let check = async { Ok::<(), ()>(()) };
         assert_eq!(LoginLimits::default().run((PeerAddress::default(), Some(gone)), "ann", check).await, None);
     }

@@ -29,8 +29,8 @@ use tokio::task::{JoinSet, LocalSet};
 use crate::admin::{SMALL_BODY_BYTES, announced_bytes};
 use crate::broker::Broker;
 use crate::config::Config;
-use desk::Desk;
-use site::Site;
+use desk::Dispatcher;
+use site::ConsoleContext;
 
 /// The maximum number of queued requests, one per connection of the admin port. Further requests are rejected.
 const QUEUE_MAX: usize = 100;
@@ -39,7 +39,7 @@ const REQUESTS_MAX: usize = 16;
 
 /// Starts the console if the broker has an admin port and the console is enabled. The thread exits when the admin port closes.
 pub(super) fn start(broker: &Broker, config: &Config) -> io::Result<()> {
-    let Some(site) = Site::of(broker, config) else { return Ok(()) };
+    let Some(site) = ConsoleContext::of(broker, config) else { return Ok(()) };
     let scheme = if site.has_tls { "https" } else { "http" };
     let url = broker.admin_address().map(|address| format!("{scheme}://{address}/"));
 
@@ -52,10 +52,10 @@ pub(super) fn start(broker: &Broker, config: &Config) -> io::Result<()> {
     Ok(())
 }
 
-async fn serve(site: Site, mut requests: mpsc::Receiver<(Request, oneshot::Sender<Response>)>) {
-    let (desk, mut tasks) = (Rc::new(Desk::new(site)), JoinSet::new());
+async fn serve(site: ConsoleContext, mut requests: mpsc::Receiver<(Request, oneshot::Sender<Response>)>) {
+    let (desk, mut tasks) = (Rc::new(Dispatcher::new(site)), JoinSet::new());
     let mut logins = JoinSet::new();
-    let mut sweeps = tokio::time::interval(sessions::CLIENT_KEPT);
+    let mut sweeps = tokio::time::interval(sessions::CLIENT_TTL);
     loop {
         tokio::select! {
             biased;
@@ -74,10 +74,10 @@ async fn serve(site: Site, mut requests: mpsc::Receiver<(Request, oneshot::Sende
     }
 }
 
-async fn respond(desk: Rc<Desk>, mut request: Request, mut answer: oneshot::Sender<Response>) {
+async fn respond(desk: Rc<Dispatcher>, mut request: Request, mut answer: oneshot::Sender<Response>) {
     let (is_there, presence) = watch::channel(());
-    request.extensions_mut().insert(login_limits::Presence(presence));
-    let mut work = Box::pin(desk.answer(request));
+    request.extensions_mut().insert(login_limits::DisconnectSignal(presence));
+    let mut work = Box::pin(desk.handle_request(request));
     tokio::select! {
         biased;
         () = answer.closed() => drop(is_there),

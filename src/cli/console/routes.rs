@@ -7,13 +7,13 @@ use super::pages::{
     acls, configs, group, groups, message, messages, overview, partitions, produce, quotas, reset, slow, topic, topics,
     transactions, users,
 };
-use super::visit::{Outcome, Visit};
+use super::visit::{PageResult, PageRequest};
 use crate::cli::client::Client;
 
 pub(super) struct Route {
     path: &'static str,
     pub(super) needs: Access,
-    pub(super) run: for<'a> fn(&'a Visit, &'a mut Client) -> LocalBoxFuture<'a, Outcome>,
+    pub(super) run: for<'a> fn(&'a PageRequest, &'a mut Client) -> LocalBoxFuture<'a, PageResult>,
 }
 
 macro_rules! route {

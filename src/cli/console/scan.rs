@@ -8,10 +8,10 @@ use regex::bytes::{Regex, RegexBuilder};
 use tokio::time::Instant;
 
 use super::lag::name_of;
-use super::stored::Stored;
+use super::stored::RecordData;
 use crate::cli::client::{Batches, Client, ClientError, fetch_request, group_by_leader};
 use crate::cli::connect::Failure;
-use crate::cli::consume::aborted::Aborted;
+use crate::cli::consume::aborted::AbortedBatchFilter;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch::PartitionData;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
@@ -50,7 +50,7 @@ impl Filter {
         self.key.is_some() || self.text.is_some()
     }
 
-    fn fits(&self, record: &Record) -> bool {
+    fn matches(&self, record: &Record) -> bool {
         let headers = record.headers.iter().flat_map(|header| [Some(&header.key), header.value.as_ref()]);
         let mut parts = [record.key.as_ref(), record.value.as_ref()].into_iter().chain(headers).flatten();
         self.key.as_deref().is_none_or(|key| record.key.as_deref() == Some(key))
@@ -64,9 +64,9 @@ pub(super) struct Message {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) timestamp: i64,
-    pub(super) key: Option<Stored>,
-    pub(super) value: Option<Stored>,
-    pub(super) headers: Vec<(Stored, Option<Stored>)>,
+    pub(super) key: Option<RecordData>,
+    pub(super) value: Option<RecordData>,
+    pub(super) headers: Vec<(RecordData, Option<RecordData>)>,
     pub(super) headers_left_out: usize,
     /// The largest timestamp seen so far in the record's partition. Sorting by it preserves the offset order within each partition.
     order: i64,
@@ -74,7 +74,7 @@ pub(super) struct Message {
 
 /// The parameters of a scan.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct ScanOptions {
     pub(super) filter: Filter,
     /// Whether to keep the last records of the ranges instead of the first.
     pub(super) keeps_last: bool,
@@ -87,7 +87,7 @@ pub(super) struct Wanted {
 /// The state and results of a scan.
 #[derive(Debug)]
 pub(super) struct Scan {
-    wanted: Wanted,
+    wanted: ScanOptions,
     /// The ranges that remain to be read. A range is cut short once none of its remaining records can appear on the page.
     left: Ranges,
     latest: BTreeMap<i32, i64>,
@@ -102,7 +102,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn new(wanted: Wanted, left: Ranges) -> Self {
+    pub(super) fn new(wanted: ScanOptions, left: Ranges) -> Self {
         let edges = left.iter().map(|(partition, range)| (*partition, range.start)).collect();
         Self { wanted, left, latest: BTreeMap::new(), bytes: 0, messages: Vec::new(), edges, seen: 0, left_out: 0 }
     }
@@ -119,11 +119,11 @@ impl Scan {
             let unread: Vec<i32> = self.left.iter().filter(|(_, range)| !range.is_empty()).map(|(at, _)| *at).collect();
             let leaders = group_by_leader(topic, &unread)?.into_iter();
             let requests = leaders.map(|(leader, some)| (leader, self.request(topic, &some, client.reads_committed())));
-            for (_, response) in client.ask_each(requests.collect(), client.timeout()).await {
+            for (_, response) in client.call_each(requests.collect(), client.timeout()).await {
                 let response = response?;
                 ClientError::check("reading", response.error_code, None)?;
                 for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-                    self.take(name_of(topic), data, began + time).await?;
+                    self.scan_partition(name_of(topic), data, began + time).await?;
                 }
             }
             if self.unread() == before {
@@ -140,7 +140,7 @@ impl Scan {
         FetchRequest { isolation_level: reads_committed.into(), ..request }
     }
 
-    async fn take(&mut self, topic: &str, data: PartitionData, until: Instant) -> Result<(), Failure> {
+    async fn scan_partition(&mut self, topic: &str, data: PartitionData, until: Instant) -> Result<(), Failure> {
         let partition = data.partition_index;
         let Some(from) = self.left.get(&partition).map(|range| range.start) else { return Ok(()) };
         let what = format!("reading partition {partition} of topic {topic} from offset {from}");
@@ -149,16 +149,16 @@ impl Scan {
 
         let records = data.records.map(Records::into_bytes).unwrap_or_default();
         self.bytes += records.len();
-        let mut aborted = Aborted::new(data.aborted_transactions.unwrap_or_default());
+        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
         for next in Batches::new(records, from) {
             // Check the deadline per batch, because a small batch may decompress to a huge one. Always read at least one batch, so that the scan makes progress.
             if self.left[&partition].is_empty() || (self.seen > 0 && Instant::now() > until) {
                 break;
             }
             let (header, batch) = next.map_err(|error| damaged(error.to_string()))?;
-            if !aborted.hides(&header) {
+            if !aborted.should_skip(&header) {
                 for record in read_records(&batch, BATCH_BYTES_MAX).map_err(|error| damaged(error.to_string()))? {
-                    self.look_at(partition, &record.map_err(|error| damaged(error.to_string()))?);
+                    self.scan_record(partition, &record.map_err(|error| damaged(error.to_string()))?);
                 }
             }
             self.advance(partition, header.next_offset());
@@ -175,18 +175,18 @@ impl Scan {
         }
     }
 
-    fn look_at(&mut self, partition: i32, record: &Record) {
+    fn scan_record(&mut self, partition: i32, record: &Record) {
         if !self.left[&partition].contains(&record.offset) {
             return;
         }
         self.seen += 1;
-        if !self.wanted.filter.fits(record) {
+        if !self.wanted.filter.matches(record) {
             return;
         }
 
         let order =
             *self.latest.entry(partition).and_modify(|it| *it = record.timestamp.max(*it)).or_insert(record.timestamp);
-        let stored = |bytes: &Option<bytes::Bytes>, max| bytes.as_ref().map(|bytes| Stored::new(bytes, max));
+        let stored = |bytes: &Option<bytes::Bytes>, max| bytes.as_ref().map(|bytes| RecordData::new(bytes, max));
         let headers = record.headers.iter().take(HEADERS_MAX);
         self.messages.push(Message {
             partition,
@@ -195,7 +195,7 @@ impl Scan {
             key: stored(&record.key, self.wanted.bytes_max),
             value: stored(&record.value, self.wanted.bytes_max),
             headers: headers
-                .map(|it| (Stored::new(&it.key, HEADER_BYTES_MAX), stored(&it.value, HEADER_BYTES_MAX)))
+                .map(|it| (RecordData::new(&it.key, HEADER_BYTES_MAX), stored(&it.value, HEADER_BYTES_MAX)))
                 .collect(),
             headers_left_out: record.headers.len().saturating_sub(HEADERS_MAX),
             order,
@@ -230,13 +230,13 @@ mod tests {
     /// Scans three partitions of 300 records each, whose timestamps are not monotonic.
     fn scan(keeps_last: bool, ranges: Ranges) -> Scan {
         let wanted =
-            Wanted { filter: Filter::new("", "").unwrap(), keeps_last, bytes_max: 9, budget: (Duration::MAX, 0) };
+            ScanOptions { filter: Filter::new("", "").unwrap(), keeps_last, bytes_max: 9, budget: (Duration::MAX, 0) };
         let mut scan = Scan::new(wanted, ranges);
         for batch in 0..10 {
             for partition in 0..3 {
                 for offset in batch * 30..(batch + 1) * 30 {
                     let timestamp = offset * i64::from(partition) + offset * 7919 % 40;
-                    scan.look_at(partition, &Record { offset, timestamp, key: None, value: None, headers: Vec::new() });
+                    scan.scan_record(partition, &Record { offset, timestamp, key: None, value: None, headers: Vec::new() });
                 }
                 let to = scan.left[&partition].start.max((batch + 1) * 30);
                 scan.advance(partition, to);

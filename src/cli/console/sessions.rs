@@ -13,11 +13,11 @@ use tokio::time::Instant;
 use crate::cli::client::{Client, Login};
 
 /// How long broker connections are reused. After that the console reconnects, so the brokers check the password again.
-pub(super) const CLIENT_KEPT: Duration = Duration::from_secs(60);
-const SESSION_KEPT: Duration = Duration::from_secs(8 * 3600);
+pub(super) const CLIENT_TTL: Duration = Duration::from_secs(60);
+const SESSION_TTL: Duration = Duration::from_secs(8 * 3600);
 const SESSIONS_MAX: usize = 256;
 /// The maximum number of sessions per user. At this limit the user's own oldest session is evicted, so that one user cannot evict the sessions of others.
-const OF_ONE_USER_MAX: usize = 16;
+const SESSIONS_PER_USER_MAX: usize = 16;
 
 /// Returns 256 random bits, encoded for use in a cookie or URL.
 pub(super) fn secret() -> String {
@@ -44,7 +44,7 @@ impl Session {
     }
 
     pub(super) fn take_client(&self) -> Option<(Client, Instant)> {
-        self.idle.take().filter(|(_, connected)| connected.elapsed() < CLIENT_KEPT)
+        self.idle.take().filter(|(_, connected)| connected.elapsed() < CLIENT_TTL)
     }
 
     pub(super) fn keep_client(&self, client: Option<(Client, Instant)>) {
@@ -70,7 +70,7 @@ impl Sessions {
     /// Starts a session and returns its cookie value.
     pub(super) fn begin(&self, login: Login) -> String {
         let (session, cookie, mut all) = (Session::new(Some(login)), secret(), self.0.borrow_mut());
-        let has_too_many = all.values().filter(|other| other.user() == session.user()).count() >= OF_ONE_USER_MAX;
+        let has_too_many = all.values().filter(|other| other.user() == session.user()).count() >= SESSIONS_PER_USER_MAX;
         if has_too_many || all.len() >= SESSIONS_MAX {
             let among = all.iter().filter(|(_, other)| !has_too_many || other.user() == session.user());
             let oldest = among.min_by_key(|(_, other)| other.began).map(|(cookie, _)| cookie.clone());
@@ -81,7 +81,7 @@ impl Sessions {
     }
 
     pub(super) fn find(&self, cookie: &str) -> Option<Rc<Session>> {
-        self.0.borrow().get(cookie).filter(|session| session.began.elapsed() < SESSION_KEPT).cloned()
+        self.0.borrow().get(cookie).filter(|session| session.began.elapsed() < SESSION_TTL).cloned()
     }
 
     pub(super) fn end(&self, session: &Rc<Session>) {
@@ -91,7 +91,7 @@ impl Sessions {
     /// Removes expired sessions, and with them their passwords.
     pub(super) fn sweep(&self) {
         let mut all = self.0.borrow_mut();
-        all.retain(|_, session| session.began.elapsed() < SESSION_KEPT);
+        all.retain(|_, session| session.began.elapsed() < SESSION_TTL);
         all.values().for_each(|session| session.sweep());
     }
 }
@@ -109,7 +109,7 @@ mod tests {
     fn a_visitor_with_a_token_ends_no_session_of_another_token() {
         let (sessions, token) = (Sessions::default(), |secret: &str| Login { secret: secret.to_owned(), ..login("") });
         let ann = sessions.begin(token("ann's"));
-        (0..2 * OF_ONE_USER_MAX).for_each(|_| drop(sessions.begin(token("bob's"))));
+        (0..2 * SESSIONS_PER_USER_MAX).for_each(|_| drop(sessions.begin(token("bob's"))));
         assert!(sessions.find(&ann).is_some());
     }
 
@@ -118,7 +118,7 @@ mod tests {
         let sessions = Sessions::default();
         let ann = sessions.begin(login("ann"));
         let cookies: Vec<String> = (0..2 * SESSIONS_MAX).map(|_| sessions.begin(login("bob"))).collect();
-        assert_eq!(cookies.iter().filter_map(|cookie| sessions.find(cookie)).count(), OF_ONE_USER_MAX);
+        assert_eq!(cookies.iter().filter_map(|cookie| sessions.find(cookie)).count(), SESSIONS_PER_USER_MAX);
         sessions.end(&sessions.find(&ann).unwrap());
         assert!(sessions.find(&ann).is_none());
         (0..2 * SESSIONS_MAX).for_each(|number| drop(sessions.begin(login(&number.to_string()))));

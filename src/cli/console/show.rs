@@ -138,7 +138,7 @@ pub(super) fn choice(label: &str, name: &str, options: &[&str], chosen: &str) ->
     html! { label { (label) select name=(name) { @for it in options { option value=(it) selected[*it == chosen] { (it) } } } } }
 }
 
-pub(super) fn tick(label: &str, name: &str, is_set: bool) -> Markup {
+pub(super) fn checkbox(label: &str, name: &str, is_set: bool) -> Markup {
     html! { label.tick { input type="checkbox" name=(name) checked[is_set]; (label) } }
 }
 

@@ -7,10 +7,10 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 
 use super::frame;
-use super::login_limits::{LoginLimits, Presence};
+use super::login_limits::{LoginLimits, DisconnectSignal};
 use super::sessions::Sessions;
-use super::site::Site;
-use super::visit::Visit;
+use super::site::ConsoleContext;
+use super::visit::PageRequest;
 use crate::admin::PeerAddress;
 use crate::cli::client::{ClientError, Login};
 use crate::cli::connect::Failure;
@@ -19,11 +19,11 @@ use crate::config::Mechanism;
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Returns the name of the session cookie. It includes the port, because cookies are not scoped by port and each broker on a machine has its own console.
-pub(super) fn cookie_name(site: &Site) -> String {
+pub(super) fn cookie_name(site: &ConsoleContext) -> String {
     format!("ottla-{}", site.port)
 }
 
-fn set_cookie(visit: &Visit, value: &str, next: &str) -> Response {
+fn set_cookie(visit: &PageRequest, value: &str, next: &str) -> Response {
     let site = &visit.site;
     let secure = if visit.has_tls { "; Secure" } else { "" };
     let ends = if value.is_empty() { "; Max-Age=0" } else { "" };
@@ -32,7 +32,7 @@ fn set_cookie(visit: &Visit, value: &str, next: &str) -> Response {
 }
 
 /// Renders the sign-in form, or an explanation of why sign-in is unavailable.
-pub(super) fn ask(visit: &Visit, status: StatusCode) -> Response {
+pub(super) fn login_page(visit: &PageRequest, status: StatusCode) -> Response {
     let site = &visit.site;
     let next = if visit.path == "/sign-in" { "/".to_owned() } else { visit.with(&[]) };
     let form = |controls: Markup| visit.any_form("/sign-in", &[("next", &next)], &controls);
@@ -65,25 +65,25 @@ pub(super) fn ask(visit: &Visit, status: StatusCode) -> Response {
     frame::page(visit, status, "Sign in", None, &body)
 }
 
-pub(super) fn leave(visit: &Visit, sessions: &Sessions) -> Response {
+pub(super) fn logout(visit: &PageRequest, sessions: &Sessions) -> Response {
     sessions.end(&visit.session);
     set_cookie(visit, "", "/sign-in")
 }
 
 #[derive(Default)]
-pub(super) struct SignIn(LoginLimits);
+pub(super) struct LoginHandler(LoginLimits);
 
-impl SignIn {
+impl LoginHandler {
     pub(super) async fn attempt(
         &self,
-        visit: &Visit,
-        client: (PeerAddress, Option<Presence>),
+        visit: &PageRequest,
+        client: (PeerAddress, Option<DisconnectSignal>),
         sessions: &Sessions,
     ) -> Response {
         // The console does not know which user a bearer token belongs to, so each token is rate-limited as a separate user.
         let token = Some(visit.field("bearer").trim()).filter(|token| !token.is_empty());
         let user = token.unwrap_or_else(|| visit.field("user").trim());
-        let Some(outcome) = self.0.run(client, user, accepted(visit)).await else {
+        let Some(outcome) = self.0.run(client, user, authenticate(visit)).await else {
             return frame::problem(visit, StatusCode::TOO_MANY_REQUESTS, "Too many attempts for this user. Try again.");
         };
 
@@ -106,7 +106,7 @@ impl SignIn {
 }
 
 /// Tries the form's credentials with each candidate mechanism, and returns the first login that the broker accepts.
-async fn accepted(visit: &Visit) -> Result<Login, Failure> {
+async fn authenticate(visit: &PageRequest) -> Result<Login, Failure> {
     let (mechanisms, user, secret) = match visit.field("bearer").trim() {
         "" => (visit.site.password_mechanisms(), visit.field("user").trim(), visit.field("password")),
         token => (vec![Mechanism::OauthBearer], "", token),

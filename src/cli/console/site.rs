@@ -4,13 +4,13 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::broker::Broker;
-use crate::cli::client::{Client, Credentials, Login, Shortcut};
+use crate::cli::client::{Client, Credentials, Login, LocalRoute};
 use crate::cli::connect::Failure;
 use crate::config::{CertificateFiles, ClientCertificates, Config, Mechanism};
 use crate::security::tls::local_config;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Site {
+pub(super) struct ConsoleContext {
     pub(super) cluster: String,
     pub(super) broker: i32,
     pub(super) port: u16,
@@ -24,9 +24,9 @@ pub(super) struct Site {
     /// The additional host names from `admin.hosts`.
     pub(super) named_hosts: Vec<String>,
     /// A listener that requires no authentication.
-    pub(super) open: Option<Entrance>,
+    pub(super) open: Option<ConsoleListener>,
     /// A listener with SASL.
-    pub(super) closed: Option<Entrance>,
+    pub(super) closed: Option<ConsoleListener>,
     /// Whether any listener authenticates its clients, by SASL or by certificate.
     pub(super) knows_users: bool,
     pub(super) mechanisms: Vec<Mechanism>,
@@ -35,14 +35,14 @@ pub(super) struct Site {
 
 /// A listener of this broker.
 #[derive(Clone, Debug)]
-pub(super) struct Entrance {
-    pub(super) shortcut: Shortcut,
+pub(super) struct ConsoleListener {
+    pub(super) shortcut: LocalRoute,
     pub(super) has_tls: bool,
     pub(super) is_public: bool,
     pub(super) certificate: CertificateFiles,
 }
 
-impl Site {
+impl ConsoleContext {
     /// Returns `None` if the console is disabled or the broker has no admin port.
     pub(super) fn of(broker: &Broker, config: &Config) -> Option<Self> {
         let address = broker.admin_address().filter(|_| config.admin.console)?;
@@ -51,9 +51,9 @@ impl Site {
         let entrance = |has_sasl: bool| {
             let usable = listeners().filter(|(it, _)| it.config.client_certificates != ClientCertificates::Required);
             let (it, (_, bound)) = usable.into_iter().find(|(it, _)| it.config.protocol.has_sasl() == has_sasl)?;
-            let shortcut = Shortcut { advertised: it.advertised.to_string(), bound: reachable(*bound).to_string() };
+            let shortcut = LocalRoute { advertised: it.advertised.to_string(), bound: reachable(*bound).to_string() };
             let is_public = !bound.ip().to_canonical().is_loopback();
-            Some(Entrance {
+            Some(ConsoleListener {
                 shortcut,
                 has_tls: it.config.protocol.has_tls(),
                 is_public,

@@ -12,12 +12,12 @@ const DEPTH_MAX: usize = 16;
 
 /// A record key or value, possibly truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct RecordData {
     front: Vec<u8>,
     pub(super) len: usize,
 }
 
-impl Stored {
+impl RecordData {
     /// Copies at most `max` bytes, so that the enclosing batch can be freed.
     pub(super) fn new(bytes: &[u8], max: usize) -> Self {
         Self { front: bytes[..bytes.len().min(max)].to_vec(), len: bytes.len() }
@@ -53,7 +53,7 @@ impl Stored {
 }
 
 /// Renders a key or value. Null and empty are shown differently.
-pub(super) fn show(stored: Option<&Stored>, view: &str) -> Markup {
+pub(super) fn show(stored: Option<&RecordData>, view: &str) -> Markup {
     let Some(stored) = stored else { return html! { span.tag { "null" } } };
     let (text, shown_as) = stored.in_view(view);
     html! {
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     fn shown(bytes: &[u8], max: usize, view: &str) -> String {
-        Stored::new(bytes, max).in_view(view).0
+        RecordData::new(bytes, max).in_view(view).0
     }
 
     #[test]
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn markup_stays_text() {
-        let markup = show(Some(&Stored::new(b"<script>\"&", 99)), "auto").into_string();
+        let markup = show(Some(&RecordData::new(b"<script>\"&", 99)), "auto").into_string();
         assert_eq!(markup, "<div class=\"data\">&lt;script&gt;&quot;&amp;</div>");
     }
 }

@@ -8,14 +8,14 @@ use maud::{Markup, html};
 
 use super::guard::Access;
 use super::sessions::Session;
-use super::site::Site;
+use super::site::ConsoleContext;
 use crate::cli::connect::Failure;
 
 /// The number of list rows per page.
 const ROWS: usize = 50;
 
-pub(super) struct Visit {
-    pub(super) site: Rc<Site>,
+pub(super) struct PageRequest {
+    pub(super) site: Rc<ConsoleContext>,
     pub(super) session: Rc<Session>,
     pub(super) access: Access,
     /// Whether the browser uses TLS, either to this port or to a proxy in front of it.
@@ -25,7 +25,7 @@ pub(super) struct Visit {
     pub(super) fields: Vec<(String, String)>,
 }
 
-pub(super) enum Answer {
+pub(super) enum PageResponse {
     Page {
         title: String,
         body: Markup,
@@ -41,14 +41,14 @@ pub(super) enum Answer {
     },
 }
 
-pub(super) type Outcome = Result<Answer, Failure>;
+pub(super) type PageResult = Result<PageResponse, Failure>;
 
-pub(super) fn page(title: impl Into<String>, body: Markup) -> Outcome {
-    Ok(Answer::Page { title: title.into(), body })
+pub(super) fn page(title: impl Into<String>, body: Markup) -> PageResult {
+    Ok(PageResponse::Page { title: title.into(), body })
 }
 
-pub(super) fn done(notice: String, next: String) -> Outcome {
-    Ok(Answer::Done { notice, next })
+pub(super) fn done(notice: String, next: String) -> PageResult {
+    Ok(PageResponse::Done { notice, next })
 }
 
 /// Builds the URL of a page. Resource names go in the query string, where browsers do not normalize a name like `..`.
@@ -57,7 +57,7 @@ pub(super) fn link(path: &str, fields: &[(&str, &str)]) -> String {
     if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
-impl Visit {
+impl PageRequest {
     /// Returns the raw value of a field, or an empty string if the field is missing.
     pub(super) fn field(&self, name: &str) -> &str {
         self.fields.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
@@ -91,13 +91,13 @@ impl Visit {
     }
 
     /// Returns a predicate that tests whether a name contains the search text in the `find` field, ignoring case.
-    pub(super) fn finder(&self) -> impl Fn(&str) -> bool + use<> {
+    pub(super) fn name_filter(&self) -> impl Fn(&str) -> bool + use<> {
         let wanted = self.field("find").trim().to_lowercase();
         move |name| wanted.is_empty() || name.to_lowercase().contains(&wanted)
     }
 
     /// Paginates a list. Returns the items on the current page and the pager links.
-    pub(super) fn part_of<'a, T>(&self, all: &'a [T]) -> (&'a [T], Markup) {
+    pub(super) fn paginate<'a, T>(&self, all: &'a [T]) -> (&'a [T], Markup) {
         let last = all.len().div_ceil(ROWS).max(1);
         let number = self.field("page").parse().unwrap_or(1).clamp(1, last);
         let (start, end) = ((number - 1) * ROWS, all.len().min(number * ROWS));
@@ -120,7 +120,7 @@ impl Visit {
     }
 
     /// Renders a POST form in a collapsed section with a title, or nothing if the user lacks full access.
-    pub(super) fn folded_form(&self, title: &str, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
+    pub(super) fn collapsed_form(&self, title: &str, action: &str, hidden: &[(&str, &str)], controls: &Markup) -> Markup {
         html! { @if self.access == Access::Full { details { summary { (title) } (self.any_form(action, hidden, controls)) } } }
     }
 
@@ -135,7 +135,7 @@ impl Visit {
     }
 
     /// Renders a search form that filters this page's list by name.
-    pub(super) fn find_form(&self, label: &str, more: &Markup) -> Markup {
+    pub(super) fn search_form(&self, label: &str, more: &Markup) -> Markup {
         html! {
             form role="search" action=(self.path) {
                 label { (label) input type="search" name="find" value=(self.field("find")); }

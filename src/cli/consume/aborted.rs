@@ -7,21 +7,21 @@ use crate::protocol::batch::BatchHeader;
 use crate::protocol::messages::fetch::AbortedTransaction;
 
 /// The aborted transactions that a Fetch response lists for one partition.
-pub(in crate::cli) struct Aborted {
+pub(in crate::cli) struct AbortedBatchFilter {
     /// The aborted transactions that start after the batches seen so far, in descending offset order.
     ahead: Vec<AbortedTransaction>,
     /// The producers with an aborted transaction that has started and whose marker has not been seen yet.
     producers: BTreeSet<i64>,
 }
 
-impl Aborted {
+impl AbortedBatchFilter {
     pub(in crate::cli) fn new(mut ahead: Vec<AbortedTransaction>) -> Self {
         ahead.sort_unstable_by_key(|it| Reverse(it.first_offset));
         Self { ahead, producers: BTreeSet::new() }
     }
 
     /// Returns whether the consumer must skip this batch. Must be called for every batch, in order.
-    pub(in crate::cli) fn hides(&mut self, batch: &BatchHeader) -> bool {
+    pub(in crate::cli) fn should_skip(&mut self, batch: &BatchHeader) -> bool {
         while let Some(begun) = self.ahead.pop_if(|it| it.first_offset < batch.next_offset()) {
             self.producers.insert(begun.producer_id);
         }

@@ -23,8 +23,8 @@ Exit codes: 0 success, 1 rejected or corrupt data, 2 invalid arguments, 3 no bro
 )]
 pub struct Args {
     /// The topic, optionally with a list of partitions (default: all partitions).
-    #[arg(value_name = "TOPIC[:PARTITION,...]", value_parser = chosen)]
-    pub(super) topic: Chosen,
+    #[arg(value_name = "TOPIC[:PARTITION,...]", value_parser = parse_topic_selection)]
+    pub(super) topic: TopicSelection,
     /// Consume as a member of this group, starting at its committed offsets. The offsets of printed records are committed however the command exits. Records written to a pipe count as printed, so prefer `--num 10` to `| head` with a group.
     #[arg(short, long, value_name = "GROUP", value_parser = value::group)]
     pub(super) group: Option<String>,
@@ -49,13 +49,13 @@ pub struct Args {
 
 /// A topic and the partitions to consume. An empty list means all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Chosen {
+pub(super) struct TopicSelection {
     pub(super) topic: String,
     pub(super) partitions: Vec<i32>,
 }
 
 /// Parses a topic and an optional partition list, like `orders:0,2`.
-fn chosen(text: &str) -> Result<Chosen, String> {
+fn parse_topic_selection(text: &str) -> Result<TopicSelection, String> {
     let (name, partitions) = match lenient::unquoted(text).split_once(':') {
         Some((_, partitions)) if lenient::list(partitions).is_empty() => {
             return Err("expected TOPIC:PARTITION,...".to_owned());
@@ -64,7 +64,7 @@ fn chosen(text: &str) -> Result<Chosen, String> {
         None => (text, Vec::new()),
     };
     let partitions = partitions.into_iter().map(value::number(0, i32::MAX)).collect::<Result<_, _>>()?;
-    Ok(Chosen { topic: value::topic(name)?, partitions })
+    Ok(TopicSelection { topic: value::topic(name)?, partitions })
 }
 
 #[cfg(test)]
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn partitions_stand_behind_the_topic() {
-        let read = |text: &str| chosen(text).map(|chosen| (chosen.topic, chosen.partitions));
+        let read = |text: &str| parse_topic_selection(text).map(|chosen| (chosen.topic, chosen.partitions));
         assert_eq!(read("a"), Ok(("a".to_owned(), vec![])));
         for typed in ["a:0,12", " a: 0, 12,", "'a:0 12'\r", "a:[\"0\", \"12\"]"] {
             assert_eq!(read(typed), Ok(("a".to_owned(), vec![0, 12])), "{typed:?}");

@@ -72,7 +72,7 @@ impl Member {
     /// Joins the group, and returns this member's partitions.
     pub(super) async fn join(&mut self, client: &mut Client) -> Result<Vec<i32>, Failure> {
         loop {
-            let joined = self.ask_to_join(client).await?;
+            let joined = self.send_join_group(client).await?;
             match joined.error_code {
                 ErrorCode::NONE => {}
                 ErrorCode::MEMBER_ID_REQUIRED => {
@@ -80,10 +80,10 @@ impl Member {
                     continue;
                 }
                 code if requires_rejoin(code) => {
-                    self.forget(code);
+                    self.reset_unknown_member_id(code);
                     continue;
                 }
-                code => return Err(self.refused("JoinGroup", code)),
+                code => return Err(self.request_error("JoinGroup", code)),
             }
 
             (self.id, self.generation) = (joined.member_id.clone(), joined.generation_id);
@@ -103,19 +103,19 @@ impl Member {
             match synced.error_code {
                 ErrorCode::NONE => {}
                 code if requires_rejoin(code) => {
-                    self.forget(code);
+                    self.reset_unknown_member_id(code);
                     continue;
                 }
-                code => return Err(self.refused("SyncGroup", code)),
+                code => return Err(self.request_error("SyncGroup", code)),
             }
 
             let now = Instant::now();
             (self.heartbeat_at, self.commit_at) = (now + HEARTBEAT, now + COMMIT);
-            return self.own(synced.assignment);
+            return self.decode_assignment(synced.assignment);
         }
     }
 
-    async fn ask_to_join(&self, client: &mut Client) -> Result<JoinGroupResponse, ClientError> {
+    async fn send_join_group(&self, client: &mut Client) -> Result<JoinGroupResponse, ClientError> {
         let ms = |time: Duration| i32::try_from(time.as_millis()).expect("the timeout is at most a minute");
         let request = JoinGroupRequest {
             group_id: self.group.as_str().into(),
@@ -164,7 +164,7 @@ impl Member {
     }
 
     /// Returns the partitions of this member's topic in an assignment.
-    fn own(&self, share: Bytes) -> Result<Vec<i32>, Failure> {
+    fn decode_assignment(&self, share: Bytes) -> Result<Vec<i32>, Failure> {
         let share = Assignment::decode(share).map_err(|error| Failure::Data {
             what: format!("the assignment of group {}", self.group),
             problem: error.to_string(),
@@ -195,8 +195,8 @@ impl Member {
             ..HeartbeatRequest::default()
         };
         let coordinator = client.coordinator(&self.group).await?;
-        let code = client.ask_broker(coordinator, &request).await?.error_code;
-        self.heed("Heartbeat", code)?;
+        let code = client.call_broker(coordinator, &request).await?.error_code;
+        self.handle_error_code("Heartbeat", code)?;
         self.heartbeat_at = now + HEARTBEAT;
         Ok(())
     }
@@ -227,10 +227,10 @@ impl Member {
         };
 
         let coordinator = client.coordinator(&self.group).await?;
-        let response = client.ask_broker(coordinator, &request).await?;
+        let response = client.call_broker(coordinator, &request).await?;
         let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
         let failed = codes.into_iter().find(|code| code.is_error());
-        self.heed("OffsetCommit", failed.unwrap_or(ErrorCode::NONE))
+        self.handle_error_code("OffsetCommit", failed.unwrap_or(ErrorCode::NONE))
     }
 
     /// Leaves the group, so that the other members do not have to wait for the session timeout.
@@ -242,30 +242,30 @@ impl Member {
         let request =
             LeaveGroupRequest { group_id: self.group.as_str().into(), members, ..LeaveGroupRequest::default() };
         let coordinator = client.coordinator(&self.group).await?;
-        client.ask_broker(coordinator, &request).await.map(drop)
+        client.call_broker(coordinator, &request).await.map(drop)
     }
 
     /// Handles the error code of a heartbeat or commit.
-    fn heed(&mut self, api: &str, code: ErrorCode) -> Result<(), Failure> {
+    fn handle_error_code(&mut self, api: &str, code: ErrorCode) -> Result<(), Failure> {
         match code {
             ErrorCode::NONE => Ok(()),
             code if requires_rejoin(code) => {
-                self.forget(code);
+                self.reset_unknown_member_id(code);
                 self.has_share = false;
                 Ok(())
             }
-            code => Err(self.refused(api, code)),
+            code => Err(self.request_error(api, code)),
         }
     }
 
     /// Drops the member id if the coordinator does not know it.
-    fn forget(&mut self, code: ErrorCode) {
+    fn reset_unknown_member_id(&mut self, code: ErrorCode) {
         if code == ErrorCode::UNKNOWN_MEMBER_ID {
             self.id = Text::default();
         }
     }
 
-    fn refused(&self, api: &str, code: ErrorCode) -> Failure {
+    fn request_error(&self, api: &str, code: ErrorCode) -> Failure {
         ClientError::Refused { what: format!("{api} of group {}", self.group), code, message: None }.into()
     }
 }
@@ -291,8 +291,8 @@ mod tests {
     #[test]
     fn a_share_is_what_it_says_of_the_topic() {
         let member = Member::new("g", "orders", vec![0, 1, 2]);
-        assert_eq!(member.own(assignment("orders", &[0, 2])).unwrap(), [0, 2]);
-        assert_eq!(member.own(assignment("others", &[0, 2])).unwrap(), [0; 0]);
-        assert!(member.own(Bytes::from_static(b"\0")).is_err());
+        assert_eq!(member.decode_assignment(assignment("orders", &[0, 2])).unwrap(), [0, 2]);
+        assert_eq!(member.decode_assignment(assignment("others", &[0, 2])).unwrap(), [0; 0]);
+        assert!(member.decode_assignment(Bytes::from_static(b"\0")).is_err());
     }
 }

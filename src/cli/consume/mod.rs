@@ -9,8 +9,8 @@ mod template;
 
 use super::connect::{self, Failure};
 use super::exit::Exit;
-use super::stop::Stop;
-use args::Chosen;
+use super::stop::StopSignals;
+use args::TopicSelection;
 use member::Member;
 use output::Output;
 use reader::Reader;
@@ -23,7 +23,7 @@ pub fn run(args: &Args) -> Exit {
 }
 
 async fn consume(args: &Args) -> Result<(), Failure> {
-    let Chosen { topic: name, partitions: chosen } = &args.topic;
+    let TopicSelection { topic: name, partitions: chosen } = &args.topic;
     if args.num == Some(0) {
         return Ok(());
     }
@@ -45,17 +45,17 @@ async fn consume(args: &Args) -> Result<(), Failure> {
         return Err(Failure::Usage("partitions cannot be specified with --group: the group assigns them".to_owned()));
     }
 
-    let mut stop = Stop::new()?;
+    let mut stop = StopSignals::new()?;
     let member = Member::new(group, name, partitions);
     let mut reader = Reader::new(args, client, topic, out).for_member(member);
     let outcome = tokio::select! {
         biased;
-        () = stop.asked() => Ok(()),
+        () = stop.requested() => Ok(()),
         outcome = reader.run() => outcome,
     };
     let parted = tokio::select! {
         biased;
-        () = stop.asked() => Err(Failure::Interrupted),
+        () = stop.requested() => Err(Failure::Interrupted),
         parted = reader.leave_group() => parted,
     };
     outcome.and(parted)

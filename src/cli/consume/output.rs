@@ -21,14 +21,14 @@ const PIPE_BYTES: usize = 4 << 10;
 
 /// The number of bytes that the writer thread has written, and the error that stopped it, if any.
 #[derive(Debug, Default)]
-struct Taken {
+struct WriteProgress {
     bytes: u64,
     failed: Option<io::Error>,
 }
 
 /// Maps an output position to an offset: once `at` bytes are written, `partition` has been printed up to offset `next`.
 #[derive(Debug)]
-struct Mark {
+struct OffsetMark {
     at: u64,
     partition: i32,
     next: i64,
@@ -41,10 +41,10 @@ pub(super) struct Output {
     waiting: Vec<u8>,
     /// The total number of bytes passed to the writer thread.
     bytes: u64,
-    marks: VecDeque<Mark>,
+    marks: VecDeque<OffsetMark>,
     printed: BTreeMap<i32, i64>,
     chunks: mpsc::Sender<Vec<u8>>,
-    taken: watch::Receiver<Taken>,
+    taken: watch::Receiver<WriteProgress>,
     /// Set to false to stop further writes. The writer thread holds the lock during writes that cannot block.
     may_write: Arc<Mutex<bool>>,
 }
@@ -57,7 +57,7 @@ impl Output {
 
     fn of(file: File) -> io::Result<Self> {
         let (chunks, to_write) = mpsc::channel();
-        let (tell, taken) = watch::channel(Taken::default());
+        let (tell, taken) = watch::channel(WriteProgress::default());
         let goes_on = Arc::new(Mutex::new(true));
         let (out, may_go_on) = (file.try_clone()?, Arc::clone(&goes_on));
         std::thread::spawn(move || write_all(out, &to_write, &tell, &may_go_on));
@@ -73,7 +73,7 @@ impl Output {
     /// Records that `partition` will have been printed up to offset `next` once all bytes formatted so far are written.
     pub(super) fn mark(&mut self, partition: i32, next: i64) {
         let at = self.bytes + self.waiting.len() as u64;
-        self.marks.push_back(Mark { at, partition, next });
+        self.marks.push_back(OffsetMark { at, partition, next });
     }
 
     /// Returns whether the buffer is large enough to pass to the writer thread.
@@ -82,7 +82,7 @@ impl Output {
     }
 
     /// Passes the buffered bytes to the writer thread.
-    pub(super) fn hand_over(&mut self) {
+    pub(super) fn submit_buffer(&mut self) {
         if !self.waiting.is_empty() {
             self.bytes += self.waiting.len() as u64;
             // If the writer thread has exited, `written` reports the error.
@@ -125,7 +125,7 @@ impl Output {
     }
 }
 
-fn write_all(mut out: File, chunks: &mpsc::Receiver<Vec<u8>>, tell: &watch::Sender<Taken>, goes_on: &Mutex<bool>) {
+fn write_all(mut out: File, chunks: &mpsc::Receiver<Vec<u8>>, tell: &watch::Sender<WriteProgress>, goes_on: &Mutex<bool>) {
     let kind = out.metadata().map(|it| it.file_type());
     let (is_pipe, is_file) = kind.map_or((false, false), |kind| (kind.is_fifo(), kind.is_file()));
     for chunk in chunks {
@@ -164,7 +164,7 @@ mod tests {
         out.buffer().extend_from_slice(b"ten\n");
         out.mark(0, 11);
         assert_eq!(out.printed(), &BTreeMap::from([(0, 10), (1, 0)]), "the record is formatted but not written yet");
-        out.hand_over();
+        out.submit_buffer();
         out.written(0).await.unwrap();
         assert_eq!(out.printed()[&0], 11);
 
@@ -173,7 +173,7 @@ mod tests {
             out.buffer().extend_from_slice(&[b'x'; 1_024]);
             out.mark(0, next);
         }
-        out.hand_over();
+        out.submit_buffer();
         out.written(960 << 10).await.unwrap();
         assert!(!out.is_closed());
         out.stop();

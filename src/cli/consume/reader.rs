@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::aborted::Aborted;
+use super::aborted::AbortedBatchFilter;
 use super::args::Args;
 use super::member::{HEARTBEAT, Member};
 use super::output::{CHUNK_BYTES, Output};
-use super::template::Printed;
+use super::template::RecordContext;
 use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader};
 use crate::cli::connect::Failure;
 use crate::cli::group::committed;
@@ -64,11 +64,11 @@ impl<'a> Reader<'a> {
 
     /// Sets the partitions to consume and their start offsets.
     pub(super) fn begin_at(mut self, offsets: BTreeMap<i32, i64>) -> Self {
-        self.turn_to(offsets);
+        self.seek(offsets);
         self
     }
 
-    fn turn_to(&mut self, offsets: BTreeMap<i32, i64>) {
+    fn seek(&mut self, offsets: BTreeMap<i32, i64>) {
         self.out.begin(offsets.clone());
         self.cursors = offsets.into_iter().map(|(index, next)| (index, Cursor { next, at_end: false })).collect();
     }
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
         let outcome = self.read().await;
         let is_open = !matches!(outcome, Err(Failure::Io { .. }));
         if is_open {
-            self.out.hand_over();
+            self.out.submit_buffer();
             self.out.written(0).await.map_err(Failure::stdout)?;
         }
         outcome
@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
     async fn read(&mut self) -> Result<(), Failure> {
         let mut in_trouble_since = None;
         loop {
-            let trouble = match self.turn().await {
+            let trouble = match self.poll_once().await {
                 Ok(trouble) => trouble,
                 Err(Failure::Client(error)) if error.is_retriable() => Some(error),
                 Err(failure) => return Err(failure),
@@ -110,13 +110,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Commits and sends a heartbeat if due, fetches once from each leader, and prints the records. Returns `Ok(Some(_))` for a retriable error.
-    async fn turn(&mut self) -> Result<Option<ClientError>, Failure> {
+    async fn poll_once(&mut self) -> Result<Option<ClientError>, Failure> {
         if self.out.is_closed() {
             return Err(Failure::stdout(std::io::ErrorKind::BrokenPipe.into()));
         }
-        self.look_after_member().await?;
+        self.maintain_membership().await?;
         if self.member.as_ref().is_some_and(|member| !member.has_assignment()) {
-            self.take_share().await?;
+            self.join_group().await?;
         }
         if self.cursors.is_empty() && !self.args.exit_at_end {
             // All partitions are assigned to other members.
@@ -129,8 +129,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Joins the group and seeks to the committed offsets of the assigned partitions.
-    async fn take_share(&mut self) -> Result<(), Failure> {
-        self.out.hand_over();
+    async fn join_group(&mut self) -> Result<(), Failure> {
+        self.out.submit_buffer();
         self.out.written(0).await.map_err(Failure::stdout)?;
         let member = self.member.as_mut().expect("only a group member joins a group");
         // Commit before rejoining: the member can commit offsets only while it still owns the partitions.
@@ -145,11 +145,11 @@ impl<'a> Reader<'a> {
             *offset = committed.get(&(self.name.clone(), *partition)).copied().unwrap_or(*offset);
         }
         member.accept_assignment();
-        self.turn_to(offsets);
+        self.seek(offsets);
         Ok(())
     }
 
-    async fn look_after_member(&mut self) -> Result<(), Failure> {
+    async fn maintain_membership(&mut self) -> Result<(), Failure> {
         match &mut self.member {
             Some(member) => member.commit_and_heartbeat(&mut self.client, self.out.printed()).await,
             None => Ok(()),
@@ -184,14 +184,14 @@ impl<'a> Reader<'a> {
 
     /// Passes the buffer to the writer thread and waits until at most `but` bytes remain to be written, sending heartbeats while waiting.
     async fn print(&mut self, but: usize) -> Result<(), Failure> {
-        self.out.hand_over();
+        self.out.submit_buffer();
         loop {
             tokio::select! {
                 biased;
                 written = self.out.written(but) => return written.map_err(Failure::stdout),
                 () = sleep(HEARTBEAT) => {}
             }
-            self.look_after_member().await?;
+            self.maintain_membership().await?;
         }
     }
 
@@ -202,7 +202,7 @@ impl<'a> Reader<'a> {
         let requests = leaders.into_iter().map(|(leader, partitions)| (leader, self.request(&partitions))).collect();
         let patience = self.client.timeout() + MAX_WAIT;
         let mut trouble = None;
-        for (leader, response) in self.client.ask_each(requests, patience).await {
+        for (leader, response) in self.client.call_each(requests, patience).await {
             let accepted = match response {
                 Ok(response) => self.accept(leader, response).await,
                 Err(error) => Err(error.into()),
@@ -232,7 +232,7 @@ impl<'a> Reader<'a> {
         let mut trouble = Ok(());
         for mut data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             if data.error_code.is_error() {
-                trouble = Err(self.refused(leader, &data).await?);
+                trouble = Err(self.fetch_error(leader, &data).await?);
                 continue;
             }
             let records = data.records.take().map(Records::into_bytes).unwrap_or_default();
@@ -241,7 +241,7 @@ impl<'a> Reader<'a> {
         trouble
     }
 
-    async fn refused(&mut self, leader: i32, data: &PartitionData) -> Result<Failure, Failure> {
+    async fn fetch_error(&mut self, leader: i32, data: &PartitionData) -> Result<Failure, Failure> {
         let index = data.partition_index;
         let offset = self.cursors.get(&index).map_or(-1, |cursor| cursor.next);
         let what = format!("Fetch of partition {index} of topic {} at offset {offset}", self.name);
@@ -263,10 +263,10 @@ impl<'a> Reader<'a> {
         let index = data.partition_index;
         let Some(cursor) = self.cursors.get(&index) else { return Ok(()) };
         let mut batches = Batches::new(records, cursor.next);
-        let mut aborted = Aborted::new(data.aborted_transactions.clone().unwrap_or_default());
+        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.clone().unwrap_or_default());
         for next in batches.by_ref() {
-            let (header, batch) = next.map_err(|error| self.damaged(index, &error))?;
-            if !aborted.hides(&header) {
+            let (header, batch) = next.map_err(|error| self.data_error(index, &error))?;
+            if !aborted.should_skip(&header) {
                 self.format_batch(data, &header, &batch).await?;
             }
             if self.left == 0 {
@@ -285,14 +285,14 @@ impl<'a> Reader<'a> {
     async fn format_batch(&mut self, data: &PartitionData, header: &BatchHeader, batch: &Bytes) -> Result<(), Failure> {
         let index = data.partition_index;
         let wanted = self.cursors[&index].next;
-        let records = read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.damaged(index, &error))?;
+        let records = read_records(batch, BATCH_MAX_BYTES).map_err(|error| self.data_error(index, &error))?;
         for record in records {
-            let record = record.map_err(|error| self.damaged(index, &error))?;
+            let record = record.map_err(|error| self.data_error(index, &error))?;
             // The batch may start before the requested offset.
             if record.offset < wanted || self.left == 0 {
                 continue;
             }
-            let printed = Printed {
+            let printed = RecordContext {
                 topic: &self.name,
                 partition: index,
                 batch: header,
@@ -312,7 +312,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn damaged(&self, partition: i32, problem: &impl ToString) -> Failure {
+    fn data_error(&self, partition: i32, problem: &impl ToString) -> Failure {
         Failure::Data { what: format!("partition {partition} of topic {}", self.name), problem: problem.to_string() }
     }
 }

@@ -8,13 +8,13 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 use crate::cli::escape::escape;
-use crate::cli::record_json::{self, Place};
+use crate::cli::record_json::{self, RecordOrigin};
 use crate::config::lenient;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::Record;
 
 /// A record to print, with its batch and partition metadata.
-pub(super) struct Printed<'a> {
+pub(super) struct RecordContext<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) batch: &'a BatchHeader,
@@ -107,18 +107,18 @@ fn encoding(rest: &mut std::str::Chars<'_>) -> Result<Encoding, String> {
 }
 
 impl Template {
-    pub(super) fn print(&self, out: &mut impl Write, printed: &Printed<'_>) -> io::Result<()> {
+    pub(super) fn print(&self, out: &mut impl Write, printed: &RecordContext<'_>) -> io::Result<()> {
         match self {
             Self::Json => {
-                let Printed { topic, partition, batch, record, .. } = *printed;
-                record_json::print(out, Place { topic, partition, leader_epoch: batch.leader_epoch }, record)
+                let RecordContext { topic, partition, batch, record, .. } = *printed;
+                record_json::print(out, RecordOrigin { topic, partition, leader_epoch: batch.leader_epoch }, record)
             }
             Self::Pieces(pieces) => pieces.iter().try_for_each(|piece| print_piece(out, piece, printed)),
         }
     }
 }
 
-fn print_piece(out: &mut impl Write, piece: &Piece, printed: &Printed<'_>) -> io::Result<()> {
+fn print_piece(out: &mut impl Write, piece: &Piece, printed: &RecordContext<'_>) -> io::Result<()> {
     let record = printed.record;
     match piece {
         Piece::Text(text) => out.write_all(text),
@@ -128,7 +128,7 @@ fn print_piece(out: &mut impl Write, piece: &Piece, printed: &Printed<'_>) -> io
     }
 }
 
-fn print_field(out: &mut impl Write, letter: char, printed: &Printed<'_>) -> io::Result<()> {
+fn print_field(out: &mut impl Write, letter: char, printed: &RecordContext<'_>) -> io::Result<()> {
     let (record, batch) = (printed.record, printed.batch);
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |b| i64::try_from(b.len()).unwrap_or(i64::MAX));
     let number = match letter {
@@ -187,7 +187,7 @@ mod tests {
         builder.push(&NewRecord { timestamp: 7, key, value, headers: &headers });
         let mut records = read_records(&builder.build(), 1 << 20).unwrap();
         let record = records.next().unwrap().unwrap();
-        let printed = Printed {
+        let printed = RecordContext {
             topic: "t",
             partition: 3,
             batch: records.header(),

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::error::DevError;
-use super::plan::{Data, Plan};
+use super::plan::{DataRoot, Plan};
 
 /// The maximum number of queued output lines. A broker that logs faster than its lines are printed is blocked.
 const EVENTS_MAX: usize = 256;
@@ -52,7 +52,7 @@ pub(super) struct Brokers {
     all: Vec<Broker>,
     heard: mpsc::Receiver<(u16, BrokerOutput)>,
     readers: JoinSet<()>,
-    data: Data,
+    data: DataRoot,
 }
 
 impl Drop for Broker {
@@ -70,7 +70,7 @@ impl Brokers {
     ///
     /// # Errors
     /// Fails if a process cannot be started. The brokers that were already started are then killed.
-    pub(super) fn start(plan: &Plan, data: Data) -> Result<Self, DevError> {
+    pub(super) fn start(plan: &Plan, data: DataRoot) -> Result<Self, DevError> {
         let (tell, heard) = mpsc::channel(EVENTS_MAX);
         let mut brokers = Self { all: Vec::new(), heard, readers: JoinSet::new(), data };
         for id in plan.brokers() {
@@ -88,12 +88,12 @@ impl Brokers {
             let (stdout, stderr) = stdout.zip(stderr).expect("stdout and stderr are piped");
             let stdout = Receiver::from_owned_fd(stdout.into()).map_err(doing())?;
             let stderr = Receiver::from_owned_fd(stderr.into()).map_err(doing())?;
-            brokers.readers.spawn(listen(id, stdout, stderr, tell.clone()));
+            brokers.readers.spawn(forward_output(id, stdout, stderr, tell.clone()));
         }
         Ok(brokers)
     }
 
-    pub(super) fn data(&self) -> &Data {
+    pub(super) fn data(&self) -> &DataRoot {
         &self.data
     }
 
@@ -146,7 +146,7 @@ impl Brokers {
 }
 
 /// Forwards a broker's stdout and stderr line by line until both are closed.
-async fn listen(id: u16, stdout: Receiver, stderr: Receiver, tell: mpsc::Sender<(u16, BrokerOutput)>) {
+async fn forward_output(id: u16, stdout: Receiver, stderr: Receiver, tell: mpsc::Sender<(u16, BrokerOutput)>) {
     tokio::join!(lines(id, stdout, BrokerOutput::Said, &tell), lines(id, stderr, BrokerOutput::Logged, &tell));
     // Sending fails only if the receiver has been dropped.
     let _ = tell.send((id, BrokerOutput::Nothing)).await;

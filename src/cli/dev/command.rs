@@ -8,14 +8,14 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use super::brokers::{Brokers, Event};
-use super::error::{DevError, say};
+use super::error::{DevError, print_stderr};
 use super::plan::{self, BROKERS_MAX, Plan};
 use crate::cli::connect::print_text;
 use crate::cli::exit::Exit;
 use crate::cli::value;
 
 /// How long brokers may take to stop before they are killed.
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Run a local development cluster until Ctrl-C.
 ///
@@ -54,7 +54,7 @@ pub fn run(args: &Args) -> Exit {
     match ended {
         Ok(()) => Exit::Done,
         Err(error) => {
-            say(format_args!("ottla: {error}"));
+            print_stderr(format_args!("ottla: {error}"));
             error.exit()
         }
     }
@@ -64,12 +64,12 @@ pub(super) async fn dev(args: &Args) -> Result<(), DevError> {
     let mut stop = Stop::listen().map_err(DevError::io("listen for signals"))?;
     let mut plan = Plan::new(args.number, args.port)?;
     plan.check_ports()?;
-    let data = plan::Data::open(args.data_dir.as_deref(), args.number)?;
-    plan.close(&data, args.secure)?;
+    let data = plan::DataRoot::open(args.data_dir.as_deref(), args.number)?;
+    plan.configure_security(&data, args.secure)?;
 
     let mut brokers = Brokers::start(&plan, data)?;
     let ended = supervise(&plan, &mut brokers, &mut stop).await;
-    say(format_args!("ottla: stopping"));
+    print_stderr(format_args!("ottla: stopping"));
     stop_brokers(&mut brokers, &mut stop).await;
     ended
 }
@@ -81,20 +81,20 @@ async fn supervise(plan: &Plan, brokers: &mut Brokers, stop: &mut Stop) -> Resul
     loop {
         let event = tokio::select! {
             biased;
-            () = stop.asked() => return Ok(()),
+            () = stop.requested() => return Ok(()),
             event = brokers.event() => event,
         };
         match event {
-            Event::Line { broker, line } => say(format_args!("broker-{broker} | {line}")),
+            Event::Line { broker, line } => print_stderr(format_args!("broker-{broker} | {line}")),
             Event::Ready => {}
             Event::Ended { broker, how, .. } if !is_ready => return Err(DevError::NotReady { broker, how }),
             Event::Ended { broker, how, .. } => {
-                say(format_args!("ottla: broker-{broker} exited ({how})"));
+                print_stderr(format_args!("ottla: broker-{broker} exited ({how})"));
                 if brokers.running() == 0 {
                     return Err(DevError::NoneLeft);
                 }
                 let again = plan.command(broker, brokers.data());
-                say(format_args!("ottla: the other brokers are still running; to restart broker-{broker}, run:\n  {again}"));
+                print_stderr(format_args!("ottla: the other brokers are still running; to restart broker-{broker}, run:\n  {again}"));
             }
         }
         if !is_ready && brokers.are_ready() {
@@ -108,21 +108,21 @@ async fn supervise(plan: &Plan, brokers: &mut Brokers, stop: &mut Stop) -> Resul
 /// Sends SIGTERM to all brokers. Kills any that are still running after the stop timeout, or immediately on a second signal.
 async fn stop_brokers(brokers: &mut Brokers, stop: &mut Stop) {
     brokers.terminate();
-    let mut late = std::pin::pin!(sleep(STOP_PATIENCE));
+    let mut late = std::pin::pin!(sleep(STOP_TIMEOUT));
     while brokers.running() > 0 {
         let event = tokio::select! {
             biased;
-            () = stop.asked() => return brokers.kill(),
+            () = stop.requested() => return brokers.kill(),
             event = brokers.event() => event,
             () = &mut late => {
-                say(format_args!("ottla: not all brokers stopped within {} s: killing them", STOP_PATIENCE.as_secs()));
+                print_stderr(format_args!("ottla: not all brokers stopped within {} s: killing them", STOP_TIMEOUT.as_secs()));
                 return brokers.kill();
             }
         };
         match event {
-            Event::Line { broker, line } => say(format_args!("broker-{broker} | {line}")),
+            Event::Line { broker, line } => print_stderr(format_args!("broker-{broker} | {line}")),
             Event::Ended { broker, how, is_clean: false } => {
-                say(format_args!("ottla: broker-{broker} exited ({how})"));
+                print_stderr(format_args!("ottla: broker-{broker} exited ({how})"));
             }
             Event::Ended { .. } | Event::Ready => {}
         }
@@ -145,7 +145,7 @@ impl Stop {
         })
     }
 
-    async fn asked(&mut self) {
+    async fn requested(&mut self) {
         tokio::select! {
             biased;
             _ = self.interrupt.recv() => {}

@@ -73,6 +73,6 @@ impl DevError {
 }
 
 /// Prints a line to stderr, ignoring errors such as a closed stream.
-pub(super) fn say(line: std::fmt::Arguments<'_>) {
+pub(super) fn print_stderr(line: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr().lock(), "{line}");
 }

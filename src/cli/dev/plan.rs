@@ -7,9 +7,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::error::{DevError, say};
-use crate::cli::certificates::{DAYS, Directory, LOCAL_HOSTS};
-use crate::cli::value::for_shell;
+use super::error::{DevError, print_stderr};
+use crate::cli::certificates::{DAYS, CertificateDirectory, LOCAL_HOSTS};
+use crate::cli::value::shell_quote;
 
 /// The largest number of brokers whose port ranges do not overlap.
 pub(super) const BROKERS_MAX: u16 = 100;
@@ -23,7 +23,7 @@ pub(super) struct Plan {
     number: u16,
     port: u16,
     /// The certificate directory, if the cluster is secured.
-    secure: Option<Directory>,
+    secure: Option<CertificateDirectory>,
 }
 
 impl Plan {
@@ -43,12 +43,12 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if the files cannot be written, or if the data belongs to a secured cluster and `is_secure` is not set.
-    pub(super) fn close(&mut self, data: &Data, is_secure: bool) -> Result<(), DevError> {
+    pub(super) fn configure_security(&mut self, data: &DataRoot, is_secure: bool) -> Result<(), DevError> {
         let path = data.path.join("certs");
         if !is_secure {
             return if path.join("ca.key").exists() { Err(DevError::Secure(data.path.clone())) } else { Ok(()) };
         }
-        let made = Directory::open(&path).and_then(|directory| {
+        let made = CertificateDirectory::open(&path).and_then(|directory| {
             let hosts = LOCAL_HOSTS.map(str::to_owned);
             self.brokers().try_for_each(|broker| directory.broker(broker.into(), &hosts, DAYS))?;
             directory.write_profile(&self.bootstrap()).map(|()| directory)
@@ -92,7 +92,7 @@ impl Plan {
     }
 
     /// Returns the environment variables that configure the given broker.
-    pub(super) fn environment(&self, broker: u16, data: &Data) -> Vec<(&'static str, String)> {
+    pub(super) fn environment(&self, broker: u16, data: &DataRoot) -> Vec<(&'static str, String)> {
         let [kafka, cluster, admin] = self.ports(broker).map(|(port, _)| Self::address(port));
         let seeds: Vec<String> = self.brokers().map(|seed| Self::address(self.ports(seed)[1].0)).collect();
         let mut all = vec![
@@ -106,7 +106,7 @@ impl Plan {
         if let Some(directory) = &self.secure {
             all.extend([
                 ("OTTLA_KAFKA_PROTOCOL", "SASL_SSL".to_owned()),
-                ("OTTLA_TLS_DIR", directory.of_broker(broker.into()).display().to_string()),
+                ("OTTLA_TLS_DIR", directory.broker_dir(broker.into()).display().to_string()),
                 ("OTTLA_SECURITY_ADMIN_PASSWORD", format!("file:{}", directory.password_file().display())),
             ]);
         }
@@ -114,7 +114,7 @@ impl Plan {
     }
 
     /// Returns the shell command that starts a broker manually.
-    pub(super) fn command(&self, broker: u16, data: &Data) -> String {
+    pub(super) fn command(&self, broker: u16, data: &DataRoot) -> String {
         let set = |(name, value): (&str, String)| format!("{name}='{}' ", value.replace('\'', "'\\''"));
         let environment: String = self.environment(broker, data).into_iter().map(set).collect();
         format!("{environment}ottla serve")
@@ -127,7 +127,7 @@ impl Plan {
     }
 
     /// Returns the message that is printed when all brokers are ready. `pid` maps a broker id to its process id.
-    pub(super) fn welcome(&self, pid: impl Fn(u16) -> u32, data: &Data, after: Duration) -> String {
+    pub(super) fn welcome(&self, pid: impl Fn(u16) -> u32, data: &DataRoot, after: Duration) -> String {
         let bootstrap = self.bootstrap();
         let count = if self.number == 1 { "1 broker is".to_owned() } else { format!("{} brokers are", self.number) };
         let mut text = format!("\n{count} ready after {:.1} s: {bootstrap}\n\n", after.as_secs_f64());
@@ -155,8 +155,8 @@ impl Plan {
                  ottla acl allow --principal ann --producer --topic orders\n  \
                  echo hello | ottla produce orders --user ann --password-file ann.password\n\n\
                  Other clients need SASL_SSL, SCRAM-SHA-256, and the CA certificate in {}.\n",
-                for_shell(&directory.profile().to_string_lossy()),
-                directory.authority_file().display(),
+                shell_quote(&directory.profile().to_string_lossy()),
+                directory.ca_file().display(),
             ),
         };
         if self.number > 1 {
@@ -168,12 +168,12 @@ impl Plan {
 }
 
 /// The directory that holds the data of all brokers. A temporary directory is removed on drop.
-pub(super) struct Data {
+pub(super) struct DataRoot {
     path: PathBuf,
     is_temporary: bool,
 }
 
-impl Data {
+impl DataRoot {
     /// Opens the given directory, or creates a temporary one.
     ///
     /// # Errors
@@ -198,13 +198,13 @@ impl Data {
     }
 }
 
-impl Drop for Data {
+impl Drop for DataRoot {
     fn drop(&mut self) {
         if !self.is_temporary {
             return;
         }
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            say(format_args!("ottla: could not remove {}: {error}", self.path.display()));
+            print_stderr(format_args!("ottla: could not remove {}: {error}", self.path.display()));
         }
     }
 }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn the_first_three_brokers_have_the_usual_ports_and_the_same_seeds() {
         let plan = Plan::new(3, 9092).unwrap();
-        let data = Data { path: "/data".into(), is_temporary: false };
+        let data = DataRoot { path: "/data".into(), is_temporary: false };
         let expected = [
             ("OTTLA_BROKER_ID", "2"),
             ("OTTLA_BROKER_DATA_DIR", "/data/broker-2"),
@@ -254,11 +254,11 @@ mod tests {
     fn a_directory_of_more_brokers_is_refused_and_a_temporary_one_goes_with_its_owner() {
         let parent = tempfile::tempdir().unwrap();
         let given = parent.path().join("cluster");
-        drop(Data::open(Some(&given), 3).unwrap());
+        drop(DataRoot::open(Some(&given), 3).unwrap());
         fs::create_dir(given.join("broker-3")).unwrap();
-        assert!(Data::open(Some(&given), 3).is_ok());
-        assert!(matches!(Data::open(Some(&given), 2), Err(DevError::MoreBrokers { found: 3, .. })));
-        let data = Data::open(None, 1).unwrap();
+        assert!(DataRoot::open(Some(&given), 3).is_ok());
+        assert!(matches!(DataRoot::open(Some(&given), 2), Err(DevError::MoreBrokers { found: 3, .. })));
+        let data = DataRoot::open(None, 1).unwrap();
         let path = data.path.clone();
         fs::create_dir(data.of(1)).unwrap();
         drop(data);
@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn the_command_that_starts_a_broker_survives_a_shell() {
         let plan = Plan::new(1, 9092).unwrap();
-        let data = Data { path: "/it's here".into(), is_temporary: false };
+        let data = DataRoot { path: "/it's here".into(), is_temporary: false };
         let command = plan.command(1, &data);
         assert!(command.contains(r"OTTLA_BROKER_DATA_DIR='/it'\''s here/broker-1' "), "{command}");
         assert!(command.ends_with("ottla serve"), "{command}");

@@ -2,28 +2,28 @@
 
 use std::time::Duration;
 
-use super::finding::{Check, Finding, Seen};
+use super::finding::{Check, Finding, Observation};
 use crate::cli::host::program;
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns whether the clock is synchronized, and the name of the program that reported this.
-pub(super) fn gather() -> Seen<(bool, &'static str)> {
-    let systemd = || ask("timedatectl", &["show", "--property=NTPSynchronized", "--value"], "yes", "no");
+pub(super) fn gather() -> Observation<(bool, &'static str)> {
+    let systemd = || query_sync_status("timedatectl", &["show", "--property=NTPSynchronized", "--value"], "yes", "no");
     // The last field is the leap status, which is "Insert second" or "Delete second" on rare days.
-    let chrony = || ask("chronyc", &["-c", "tracking"], "Normal", "Not synchronised");
+    let chrony = || query_sync_status("chronyc", &["-c", "tracking"], "Normal", "Not synchronised");
     systemd().or_else(|first| chrony().map_err(|second| format!("{first}; {second}")))
 }
 
-fn ask(name: &'static str, arguments: &[&str], yes: &str, no: &str) -> Seen<(bool, &'static str)> {
-    let printed = program::output(name, arguments, PATIENCE, 1024)?;
+fn query_sync_status(name: &'static str, arguments: &[&str], yes: &str, no: &str) -> Observation<(bool, &'static str)> {
+    let printed = program::output(name, arguments, PROGRAM_TIMEOUT, 1024)?;
     match String::from_utf8_lossy(&printed).trim().rsplit(',').next() {
         Some(last) if last == yes || last == no => Ok((last == yes, name)),
         _ => Err(format!("{name} did not report the synchronization status")),
     }
 }
 
-pub(super) fn judge(seen: &Seen<(bool, &'static str)>) -> Finding {
+pub(super) fn evaluate(seen: &Observation<(bool, &'static str)>) -> Finding {
     Check::ClockSync.of(seen, |(is_synchronised, program)| match is_synchronised {
         true => Check::ClockSync.ok(format!("{program} reports that the clock is synchronized")),
         false => Check::ClockSync.warning(

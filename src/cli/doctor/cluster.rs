@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::finding::Seen;
+use super::finding::Observation;
 use crate::cli::client::{Client, ClientError};
-use crate::cli::cluster::status::look;
-use crate::cli::cluster::{BROKER_RESOURCE, levels};
+use crate::cli::cluster::status::fetch_health;
+use crate::cli::cluster::{BROKER_RESOURCE, fetch_cluster_versions};
 use crate::cli::host::{NoContact, now_ms};
 use crate::protocol::messages::DescribeConfigsRequest;
 use crate::protocol::messages::describe_configs::DescribeConfigsResource;
@@ -18,22 +18,22 @@ pub(super) struct Cluster {
     /// The total number of brokers, including offline brokers.
     pub(super) brokers: usize,
     /// The problems that `ottla cluster status` reports.
-    pub(super) problems: Seen<Vec<String>>,
+    pub(super) problems: Observation<Vec<String>>,
     /// The current cluster version, and the newest version that the queried broker supports.
-    pub(super) levels: Seen<Option<(i16, i16)>>,
+    pub(super) levels: Observation<Option<(i16, i16)>>,
     /// The lowest replica count among the partitions of each topic.
     pub(super) topics: BTreeMap<String, usize>,
-    pub(super) enforces_acls: Seen<bool>,
+    pub(super) enforces_acls: Observation<bool>,
     replicas: BTreeMap<i32, u64>,
 }
 
 pub(super) struct Peer {
     pub(super) id: i32,
     /// The broker's version and clock skew, or `None` if its release is too old to report them.
-    pub(super) told: Seen<Option<Told>>,
+    pub(super) told: Observation<Option<PeerReport>>,
 }
 
-pub(super) struct Told {
+pub(super) struct PeerReport {
     pub(super) version: String,
     /// A lower bound on how far the broker's clock is ahead of the local clock. Negative if it is behind.
     pub(super) ahead_ms: i64,
@@ -45,7 +45,7 @@ impl Cluster {
     }
 }
 
-pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Seen<Cluster> {
+pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Observation<Cluster> {
     let client = client.as_mut().map_err(|_| "no broker could be queried")?;
     let metadata = client.metadata(None, false).await.map_err(|error| error.to_string())?;
     let (mut topics, mut replicas) = (BTreeMap::new(), BTreeMap::new());
@@ -57,30 +57,30 @@ pub(super) async fn gather(client: &mut Result<Client, NoContact>) -> Seen<Clust
 
     let mut peers = Vec::new();
     for id in metadata.brokers.iter().map(|broker| broker.node_id) {
-        peers.push(Peer { id, told: told(client, id).await.map_err(|error| error.to_string()) });
+        peers.push(Peer { id, told: fetch_peer_report(client, id).await.map_err(|error| error.to_string()) });
     }
 
-    let health = look(client).await.map_err(|error| error.to_string());
+    let health = fetch_health(client).await.map_err(|error| error.to_string());
     Ok(Cluster {
         id: metadata.cluster_id.as_deref().map(str::to_owned),
         brokers: health.as_ref().map_or(peers.len(), |health| health.brokers.len()),
         peers,
         problems: health.map(|health| health.problems()),
-        levels: levels(client).await.map(|it| it.map(|it| (it.now, it.newest))).map_err(|error| error.to_string()),
+        levels: fetch_cluster_versions(client).await.map(|it| it.map(|it| (it.now, it.newest))).map_err(|error| error.to_string()),
         topics,
         enforces_acls: enforces_acls(client).await.map_err(|error| error.to_string()),
         replicas,
     })
 }
 
-async fn told(client: &mut Client, id: i32) -> Result<Option<Told>, ClientError> {
+async fn fetch_peer_report(client: &mut Client, id: i32) -> Result<Option<PeerReport>, ClientError> {
     // Connect first, so that authentication does not add to the round trip measured below.
     client.broker(id).await?;
     let asked_ms = now_ms();
     let Some(report) = client.report(id).await? else { return Ok(None) };
     // A broker whose clock matches the local clock reports a time between the request and the response.
     let nearest_ms = report.time_ms.clamp(asked_ms, now_ms().max(asked_ms));
-    Ok(Some(Told { ahead_ms: report.time_ms.saturating_sub(nearest_ms), version: report.version }))
+    Ok(Some(PeerReport { ahead_ms: report.time_ms.saturating_sub(nearest_ms), version: report.version }))
 }
 
 async fn enforces_acls(client: &mut Client) -> Result<bool, ClientError> {
@@ -88,7 +88,7 @@ async fn enforces_acls(client: &mut Client) -> Result<bool, ClientError> {
         DescribeConfigsResource { resource_type: BROKER_RESOURCE, resource_name: "".into(), configuration_keys: None };
     let request = DescribeConfigsRequest { resources: vec![all_brokers], ..Default::default() };
     let mut is_on = false;
-    for result in client.ask(&request).await?.results {
+    for result in client.call_any(&request).await?.results {
         ClientError::check("the configs of all brokers", result.error_code, result.error_message.as_deref())?;
         is_on |= result.configs.iter().any(|it| &*it.name == ENFORCE && it.value.as_deref() == Some("true"));
     }

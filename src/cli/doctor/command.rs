@@ -7,7 +7,7 @@ use super::finding::{Check, Finding, Severity};
 use super::output;
 use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_text};
 use crate::cli::exit::Exit;
-use crate::cli::host::{NoContact, Which, contact};
+use crate::cli::host::{NoContact, BrokerSelector, contact};
 
 /// Diagnose the host, configuration and cluster.
 #[derive(Debug, clap::Args)]
@@ -21,7 +21,7 @@ Exit codes: 0 no problems, 1 a problem was found, 2 invalid arguments or configu
 )]
 pub struct Args {
     #[command(flatten)]
-    which: Which,
+    which: BrokerSelector,
     /// Skip these checks. Only disk-speed and sync-latency write to the disk.
     #[arg(long, value_name = "CHECK,...", value_delimiter = ',', value_parser = check)]
     skip: Vec<Check>,

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use rustix::fs::{Access, AtFlags, CWD};
 use rustix::io::Errno;
 
-use super::finding::{Check, Finding, Seen, some_of};
-use crate::broker::identity::{self, FORMAT_VERSION, Identity, IdentityError, LastRun, LifeState};
+use super::finding::{Check, Finding, Observation, abbreviated_list};
+use crate::broker::identity::{self, FORMAT_VERSION, Identity, IdentityError, LastRun, RunState};
 use crate::cli::host::{LocalBroker, User, Volume};
-use crate::cli::value::for_shell;
+use crate::cli::value::shell_quote;
 use crate::config::Config;
 use crate::log::disk::Disk;
 use crate::log::disk::mmap::{MmapDisk, MmapOptions};
@@ -30,11 +30,11 @@ pub(super) struct Directory {
     /// The name of the broker's user.
     user: String,
     /// Whether the broker's user can write to the directory, or create it.
-    writing: Seen<io::Result<()>>,
+    writing: Observation<io::Result<()>>,
     /// The files that the broker's user cannot write.
-    foreign: Seen<Vec<String>>,
-    identity: Seen<Result<Option<Identity>, IdentityError>>,
-    last_run: Seen<Option<LifeState>>,
+    foreign: Observation<Vec<String>>,
+    identity: Observation<Result<Option<Identity>, IdentityError>>,
+    last_run: Observation<Option<RunState>>,
 }
 
 impl Directory {
@@ -55,8 +55,8 @@ pub(super) fn gather(broker: &LocalBroker, path: &Path) -> Directory {
         exists,
         is_shared,
         user: user.name(),
-        writing: writing(path, &user),
-        foreign: readable.clone().map(|()| if is_shared { Vec::new() } else { foreign(path, &user) }),
+        writing: check_write_access(path, &user),
+        foreign: readable.clone().map(|()| if is_shared { Vec::new() } else { unwritable_files(path, &user) }),
         identity: readable.clone().and_then(|()| if exists { stored(path) } else { Ok(Ok(None)) }),
         last_run: readable.and_then(|()| last_run(path)),
     }
@@ -67,8 +67,8 @@ fn is_shared(path: &Path) -> bool {
     names.any(|name| name != "lost+found") && !OWN_FILES.iter().any(|name| path.join(name).exists())
 }
 
-fn writing(path: &Path, user: &User) -> Seen<io::Result<()>> {
-    let this = User::this();
+fn check_write_access(path: &Path, user: &User) -> Observation<io::Result<()>> {
+    let this = User::current();
     let access = Volume::of(path).and_then(|volume| {
         rustix::fs::accessat(CWD, &volume.directory, Access::WRITE_OK | Access::EXEC_OK, AtFlags::EACCESS)?;
         // `accessat` always succeeds for root, so also check the mode bits for the broker's user.
@@ -83,7 +83,7 @@ fn writing(path: &Path, user: &User) -> Seen<io::Result<()>> {
     }
 }
 
-fn foreign(path: &Path, user: &User) -> Vec<String> {
+fn unwritable_files(path: &Path, user: &User) -> Vec<String> {
     let (mut found, mut directories, mut left) = (Vec::new(), vec![path.to_owned()], FILES_MAX);
     while let Some(directory) = directories.pop().filter(|_| !user.is_root()) {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -107,7 +107,7 @@ fn group_bit(file: &fs::Metadata, user: &User) -> u32 {
     if user.groups.as_ref().is_none_or(|groups| groups.contains(&file.gid())) { 0o020 } else { 0 }
 }
 
-fn stored(path: &Path) -> Seen<Result<Option<Identity>, IdentityError>> {
+fn stored(path: &Path) -> Observation<Result<Option<Identity>, IdentityError>> {
     let options = MmapOptions { flush_threads: 1, read_threads: 1, ..MmapOptions::default() };
     let disk = MmapDisk::open(path.to_owned(), options).map_err(|error| format!("{}: {error}", path.display()))?;
     match identity::stored(&(Arc::new(disk) as Arc<dyn Disk>)) {
@@ -116,7 +116,7 @@ fn stored(path: &Path) -> Seen<Result<Option<Identity>, IdentityError>> {
     }
 }
 
-fn last_run(path: &Path) -> Seen<Option<LifeState>> {
+fn last_run(path: &Path) -> Observation<Option<RunState>> {
     match fs::read_to_string(path.join("life.toml")) {
         Ok(text) => {
             toml::from_str(&text).map(|run: LastRun| Some(run.state)).map_err(|_| "life.toml is corrupt".into())
@@ -126,17 +126,17 @@ fn last_run(path: &Path) -> Seen<Option<LifeState>> {
     }
 }
 
-pub(super) fn judge(directory: &Directory, config: Option<&Config>) -> Vec<Finding> {
-    let (path, user) = (for_shell(&directory.path.to_string_lossy()), &directory.user);
+pub(super) fn evaluate(directory: &Directory, config: Option<&Config>) -> Vec<Finding> {
+    let (path, user) = (shell_quote(&directory.path.to_string_lossy()), &directory.user);
     let owner = |foreign: &Vec<String>| match foreign[..] {
         [] => Check::DataOwner.ok(format!("all files in the data directory are writable by {user}")),
         _ => Check::DataOwner.problem(
-            format!("the broker's user, {user}, cannot write {}; this can happen after running a command with sudo", some_of(foreign)),
+            format!("the broker's user, {user}, cannot write {}; this can happen after running a command with sudo", abbreviated_list(foreign)),
             format!("sudo chown -R {user} {path} && sudo chmod -R u+rwX {path}"),
         ),
     };
-    let last_run = |state: &Option<LifeState>| match state {
-        Some(LifeState::Failed) => Check::LastRun.problem(
+    let last_run = |state: &Option<RunState>| match state {
+        Some(RunState::Failed) => Check::LastRun.problem(
             "the broker's last run ended because the device failed a write or a sync",
             "before the next start, check `sudo dmesg --level=err,warn` and the disk's SMART data, and replace the disk",
         ),
@@ -149,7 +149,7 @@ pub(super) fn judge(directory: &Directory, config: Option<&Config>) -> Vec<Findi
         Check::LastRun.of(&directory.last_run, last_run),
     ];
     found.extend(
-        config.map(|config| Check::DataIdentity.of(&directory.identity, |it| belongs(it, config, &path, user))),
+        config.map(|config| Check::DataIdentity.of(&directory.identity, |it| check_identity(it, config, &path, user))),
     );
     found
 }
@@ -176,7 +176,7 @@ fn writable(writing: &io::Result<()>, directory: &Directory, path: &str) -> Find
     Check::DataWritable.problem(format!("{user} cannot write to {path}: {error}"), mend)
 }
 
-fn belongs(identity: &Result<Option<Identity>, IdentityError>, config: &Config, path: &str, user: &str) -> Finding {
+fn check_identity(identity: &Result<Option<Identity>, IdentityError>, config: &Config, path: &str, user: &str) -> Finding {
     let identity = match identity {
         Ok(Some(identity)) => identity,
         Ok(None) => return Check::DataIdentity.ok("no broker has used the data directory yet"),

@@ -4,13 +4,13 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::finding::{Check, Finding, Seen};
-use crate::cli::host::probe::{self, Bounds, Speed, Syncs};
+use super::finding::{Check, Finding, Observation};
+use crate::cli::host::probe::{self, Bounds, Speed, SyncLatencies};
 use crate::cli::host::{Volume, in_units};
-use crate::cli::value::for_shell;
+use crate::cli::value::shell_quote;
 use crate::config::Config;
 use crate::log::disk::Space;
-use crate::log::room_for_batches;
+use crate::log::space_for_batches;
 
 /// The limits of the write probe, small enough not to disturb a broker that is using the same disk.
 const WRITES: Bounds = Bounds { bytes: 32 << 20, time: Duration::from_secs(1) };
@@ -24,12 +24,12 @@ const SYNC_P99_MS_MAX: f64 = 100.0;
 const REMOTE: [&str; 9] = ["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "vboxsf", "fuseblk"];
 /// Mount options that let a sync return before the data is durable.
 const NO_SYNC: [&str; 4] = ["nobarrier", "barrier=0", "volatile", "fsync=volatile"];
-const MOVE: &str = "in [broker]: data_dir = a directory on a local disk, with ext4 or XFS";
+const RELOCATE_FIX: &str = "in [broker]: data_dir = a directory on a local disk, with ext4 or XFS";
 
 pub(super) struct Disk {
-    volume: Seen<Volume>,
-    write: Seen<io::Result<Speed>>,
-    syncs: Seen<io::Result<Syncs>>,
+    volume: Observation<Volume>,
+    write: Observation<io::Result<Speed>>,
+    syncs: Observation<io::Result<SyncLatencies>>,
 }
 
 pub(super) fn gather(data_dir: &Path, skip: &[Check]) -> Disk {
@@ -42,7 +42,7 @@ pub(super) fn gather(data_dir: &Path, skip: &[Check]) -> Disk {
     Disk { volume, write, syncs }
 }
 
-fn measure<T>(volume: &Volume, bounds: Bounds, probe: fn(&Path, Bounds) -> io::Result<T>) -> Seen<io::Result<T>> {
+fn measure<T>(volume: &Volume, bounds: Bounds, probe: fn(&Path, Bounds) -> io::Result<T>) -> Observation<io::Result<T>> {
     use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     if volume.is_memory() {
         return Err("the directory is on an in-memory file system".to_owned());
@@ -56,8 +56,8 @@ fn measure<T>(volume: &Volume, bounds: Bounds, probe: fn(&Path, Bounds) -> io::R
     }
 }
 
-pub(super) fn judge(disk: &Disk, config: Option<&Config>) -> Vec<Finding> {
-    let path = disk.volume.as_ref().map(|volume| for_shell(&volume.directory.to_string_lossy())).unwrap_or_default();
+pub(super) fn evaluate(disk: &Disk, config: Option<&Config>) -> Vec<Finding> {
+    let path = disk.volume.as_ref().map(|volume| shell_quote(&volume.directory.to_string_lossy())).unwrap_or_default();
     let faster = format!("measure the idle disk with `ottla bench disk {path}`; if it is still slow, use a faster disk");
     let failed = |check: Check, error: &io::Error| {
         check.problem(format!("a write or sync failed: {error}"), "check `sudo dmesg`, and replace the disk")
@@ -65,7 +65,7 @@ pub(super) fn judge(disk: &Disk, config: Option<&Config>) -> Vec<Finding> {
     let segment_bytes = config.map_or(0, |config| u64::from(config.topics.segment_bytes.unsigned_abs()));
     vec![
         Check::FileSystem.of(&disk.volume, file_system),
-        Check::FreeRoom.of(&disk.volume, |volume| free_room(volume, segment_bytes)),
+        Check::FreeRoom.of(&disk.volume, |volume| check_free_space(volume, segment_bytes)),
         Check::DiskSpeed
             .of(&disk.write, |it| it.as_ref().map_or_else(|it| failed(Check::DiskSpeed, it), |it| speed(*it, &faster))),
         Check::SyncLatency.of(&disk.syncs, |it| {
@@ -78,14 +78,14 @@ fn file_system(volume: &Volume) -> Finding {
     let Some(mount) = &volume.mount else { return Check::FileSystem.skipped("/proc does not show the mount") };
     let (kind, seen) = (mount.kind.as_str(), format!("{} is {}", mount.point, mount.kind));
     if volume.is_memory() {
-        Check::FileSystem.problem(format!("{seen}, an in-memory file system: all records are lost on reboot"), MOVE)
+        Check::FileSystem.problem(format!("{seen}, an in-memory file system: all records are lost on reboot"), RELOCATE_FIX)
     } else if let Some(option) = mount.options.iter().find(|option| NO_SYNC.contains(&option.as_str())) {
         Check::FileSystem.problem(
             format!("{seen} with the option {option}: synced data may be lost on power failure"),
             format!("remove {option} from /etc/fstab, and remount {}", mount.point),
         )
     } else if REMOTE.contains(&kind) || kind.split('.').next() == Some("fuse") {
-        Check::FileSystem.warning(format!("{seen}: syncs, locks and mapped files depend on its server"), MOVE)
+        Check::FileSystem.warning(format!("{seen}: syncs, locks and mapped files depend on its server"), RELOCATE_FIX)
     } else if kind == "overlay" {
         Check::FileSystem.warning(
             format!("{seen}: in a container, all records are lost when the container is removed"),
@@ -96,20 +96,20 @@ fn file_system(volume: &Volume) -> Finding {
     }
 }
 
-fn free_room(volume: &Volume, segment_bytes: u64) -> Finding {
-    const MAKE_ROOM: &str =
+fn check_free_space(volume: &Volume, segment_bytes: u64) -> Finding {
+    const FREE_SPACE_FIX: &str =
         "enlarge the disk, or reduce the retention of a large topic: ottla topic alter TOPIC --set retention.bytes=BYTES";
     let Volume { total_bytes, free_bytes, total_inodes, free_inodes, .. } = *volume;
     let seen = format!("{} of {} are free", in_units(free_bytes), in_units(total_bytes));
     if total_bytes == 0 {
         Check::FreeRoom.skipped("the file system does not report its size")
-    } else if room_for_batches(Space { total_bytes, free_bytes }) == 0 {
-        Check::FreeRoom.problem(format!("{seen}: produce requests are rejected"), MAKE_ROOM)
+    } else if space_for_batches(Space { total_bytes, free_bytes }) == 0 {
+        Check::FreeRoom.problem(format!("{seen}: produce requests are rejected"), FREE_SPACE_FIX)
     } else if free_inodes < total_inodes / 20 {
         let seen = format!("{free_inodes} of {total_inodes} inodes are free, and every new segment needs inodes");
         Check::FreeRoom.warning(seen, "delete files that do not belong to the broker, or enlarge the file system")
     } else if free_bytes < total_bytes / 10 {
-        Check::FreeRoom.warning(format!("{seen}: less than a tenth"), MAKE_ROOM)
+        Check::FreeRoom.warning(format!("{seen}: less than a tenth"), FREE_SPACE_FIX)
     } else if free_bytes < segment_bytes {
         Check::FreeRoom.warning(
             format!("{seen}: less than a segment of {}, and retention frees whole segments", in_units(segment_bytes)),
@@ -129,7 +129,7 @@ fn speed(speed: Speed, mend: &str) -> Finding {
     }
 }
 
-fn syncs(syncs: &Syncs, mend: &str) -> Finding {
+fn syncs(syncs: &SyncLatencies, mend: &str) -> Finding {
     let (p50, p99) = (syncs.ms(50), syncs.ms(99));
     let seen = format!("{} small synced writes took {p50:.2} ms (p50) and {p99:.2} ms (p99)", syncs.count());
     match p50 > SYNC_P50_MS_MAX || p99 > SYNC_P99_MS_MAX {

@@ -18,23 +18,23 @@ pub(in crate::cli) async fn examine(
 ) -> Vec<Finding> {
     let config = broker.config.as_ref().ok();
     let cluster = Box::pin(cluster::gather(client)).await;
-    let mut found = settings::judge(&broker.config);
-    found.push(clock::judge(&clock::gather()));
-    found.extend(limits::judge(&limits::gather(broker), config, cluster.as_ref().ok()));
+    let mut found = settings::evaluate(&broker.config);
+    found.push(clock::evaluate(&clock::gather()));
+    found.extend(limits::evaluate(&limits::gather(broker), config, cluster.as_ref().ok()));
     let mut cluster_id = None;
     if let Some(data_dir) = &broker.data_dir {
         let facts = directory::gather(broker, data_dir);
-        found.extend(directory::judge(&facts, config));
-        found.extend(disk::judge(&disk::gather(data_dir, skip), config));
+        found.extend(directory::evaluate(&facts, config));
+        found.extend(disk::evaluate(&disk::gather(data_dir, skip), config));
         cluster_id = facts.cluster_id();
     }
-    found.push(peers::answers(client.as_ref().err(), &cluster, cluster_id.as_deref()));
-    found.extend(peers::judge(&cluster, config));
+    found.push(peers::check_reachability(client.as_ref().err(), &cluster, cluster_id.as_deref()));
+    found.extend(peers::evaluate(&cluster, config));
     if let Some(config) = config {
         let network = Box::pin(network::gather(broker, config, timeout)).await;
-        found.extend(network::judge(&network, config));
-        found.extend(strangers::judge(config, &network, &cluster));
-        found.extend(secrets::judge(&secrets::gather(broker, config)));
+        found.extend(network::evaluate(&network, config));
+        found.extend(strangers::evaluate(config, &network, &cluster));
+        found.extend(secrets::evaluate(&secrets::gather(broker, config)));
     }
 
     found.retain(|finding| !skip.contains(&finding.check));

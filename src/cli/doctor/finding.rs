@@ -81,7 +81,7 @@ pub(in crate::cli) struct Finding {
 }
 
 /// A collected value, or the reason why it could not be collected.
-pub(super) type Seen<T> = Result<T, String>;
+pub(super) type Observation<T> = Result<T, String>;
 
 impl Check {
     pub(super) fn name(self) -> String {
@@ -96,20 +96,20 @@ impl Check {
         Finding { check: self, severity: Severity::Skipped, seen: why.into(), mend: None }
     }
 
-    pub(super) fn found(self, severity: Severity, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
+    pub(super) fn finding(self, severity: Severity, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
         Finding { check: self, severity, seen: seen.into(), mend: Some(mend.into()) }
     }
 
     pub(super) fn warning(self, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
-        self.found(Severity::Warning, seen, mend)
+        self.finding(Severity::Warning, seen, mend)
     }
 
     pub(super) fn problem(self, seen: impl Into<String>, mend: impl Into<String>) -> Finding {
-        self.found(Severity::Problem, seen, mend)
+        self.finding(Severity::Problem, seen, mend)
     }
 
     /// Evaluates a collected value with `judge`. If the value could not be collected, the check is reported as skipped, never as passed.
-    pub(super) fn of<T>(self, seen: &Seen<T>, judge: impl FnOnce(&T) -> Finding) -> Finding {
+    pub(super) fn of<T>(self, seen: &Observation<T>, judge: impl FnOnce(&T) -> Finding) -> Finding {
         seen.as_ref().map_or_else(|why| self.skipped(why), judge)
     }
 
@@ -120,7 +120,7 @@ impl Check {
 }
 
 /// Joins the first few names and appends the number of omitted names.
-pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
+pub(super) fn abbreviated_list(names: &[impl AsRef<str>]) -> String {
     const NAMED_MAX: usize = 5;
     let named = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
     if names.len() > NAMED_MAX { format!("{named} and {} more", names.len() - NAMED_MAX) } else { named }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Resource, getrlimit};
 
 use super::cluster::Cluster;
-use super::finding::{Check, Finding, Seen, Severity};
+use super::finding::{Check, Finding, Observation, Severity};
 use crate::cli::host::{LocalBroker, Process, in_units};
 use crate::cli::serve::connections_with;
 use crate::config::Config;
@@ -23,10 +23,10 @@ const BROKER_BYTES: u64 = 32 << 20;
 const REPLICA_BYTES: u64 = 100 << 10;
 
 pub(super) struct Limits {
-    files: Seen<Files>,
-    maps: Seen<u64>,
+    files: Observation<Files>,
+    maps: Observation<u64>,
     /// The memory limit in bytes, and its source (the machine or the control group).
-    memory: Seen<(u64, &'static str)>,
+    memory: Observation<(u64, &'static str)>,
 }
 
 struct Files {
@@ -50,13 +50,13 @@ pub(super) fn gather(broker: &LocalBroker) -> Limits {
 }
 
 /// Finds a line of `file` that starts with `words`, and parses the number that follows.
-fn number(file: &Path, words: &str) -> Seen<u64> {
+fn number(file: &Path, words: &str) -> Observation<u64> {
     let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
     let found = text.lines().find_map(|line| line.strip_prefix(words)?.split_whitespace().next()?.parse().ok());
     found.ok_or_else(|| format!("{} does not contain the expected value", file.display()))
 }
 
-fn files_of(process: &Process) -> Seen<Files> {
+fn files_of(process: &Process) -> Observation<Files> {
     let open = fs::read_dir(process.file("fd")).ok().map(|all| all.count() as u64);
     Ok(Files { limit: number(&process.file("limits"), "Max open files")?, process: Some(process.id), open })
 }
@@ -74,7 +74,7 @@ fn group_limit(groups: &Path) -> Option<u64> {
     fs::read_to_string(groups).ok()?.lines().flat_map(files).flat_map(|file| number(&file, "")).min()
 }
 
-pub(super) fn judge(limits: &Limits, config: Option<&Config>, cluster: Option<&Cluster>) -> Vec<Finding> {
+pub(super) fn evaluate(limits: &Limits, config: Option<&Config>, cluster: Option<&Cluster>) -> Vec<Finding> {
     let mut found = vec![Check::MapCount.of(&limits.maps, |limit| maps(*limit))];
     if let Some(config) = config {
         let replicas = cluster.map_or(0, |cluster| cluster.replicas_on(config.broker.id.0));
@@ -111,7 +111,7 @@ fn maps(limit: u64) -> Finding {
         MAPS_NEEDED.. => Severity::Warning,
         _ => Severity::Problem,
     };
-    Check::MapCount.found(
+    Check::MapCount.finding(
         severity,
         format!("vm.max_map_count is {limit}: a broker keeps up to 16000 log file mappings, and needs more for responses"),
         format!("sudo sysctl -w vm.max_map_count={MAPS_ADVISED}, and persist the setting in /etc/sysctl.d"),
@@ -129,7 +129,7 @@ fn memory((limit, whose): (u64, &str), config: &Config, replicas: u64) -> Findin
         _ => return Check::Memory.ok(seen),
     };
     let [in_flight, cleaner, own, twice] = [in_flight, cleaner, own, 2 * needed].map(in_units);
-    Check::Memory.found(
+    Check::Memory.finding(
         severity,
         format!("{seen} ({in_flight} for requests, {cleaner} for the log cleaner, {own} base usage): {harm}"),
         format!("provide {twice} of memory, or lower limits.in_flight_bytes and compaction.memory_bytes"),

@@ -8,24 +8,24 @@ use futures::future::join_all;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use super::finding::{Check, Finding, some_of};
+use super::finding::{Check, Finding, abbreviated_list};
 use crate::cli::host::{LocalBroker, listening_on};
 use crate::config::{Config, HostPort};
 use crate::net::{Network as _, TokioNetwork};
 
 /// The maximum time to wait for a DNS lookup or a connection.
-const PATIENCE_MAX: Duration = Duration::from_secs(3);
+const TIMEOUT_MAX: Duration = Duration::from_secs(3);
 
 pub(super) struct Network {
     is_running: bool,
     ports: Vec<Port>,
-    advertised: Vec<Place>,
-    seeds: Vec<Place>,
+    advertised: Vec<ProbedAddress>,
+    seeds: Vec<ProbedAddress>,
 }
 
 /// A listen address and whether it is available.
 struct Port {
-    place: Place,
+    place: ProbedAddress,
     state: State,
 }
 
@@ -39,7 +39,7 @@ enum State {
 }
 
 /// A configured address, with its config key and the results of resolving and connecting to it.
-struct Place {
+struct ProbedAddress {
     key: &'static str,
     address: HostPort,
     resolved: io::Result<Vec<SocketAddr>>,
@@ -47,7 +47,7 @@ struct Place {
     answer: Option<io::Result<()>>,
 }
 
-impl Place {
+impl ProbedAddress {
     fn is_loopback(&self) -> bool {
         self.resolved.as_ref().is_ok_and(|all| all.iter().all(|it| it.ip().to_canonical().is_loopback()))
     }
@@ -65,7 +65,7 @@ impl Network {
 }
 
 pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Duration) -> Network {
-    let (patience, process) = (patience.min(PATIENCE_MAX), broker.process.as_ref().map(|process| process.id));
+    let (patience, process) = (patience.min(TIMEOUT_MAX), broker.process.as_ref().map(|process| process.id));
     let (mut listen, mut told) = (Vec::new(), Vec::new());
     for (at, listener) in config.kafka.all_listeners().into_iter().enumerate() {
         let keys = if at == 0 { ["kafka.listen", "kafka.advertise"] } else { ["kafka.listener"; 2] };
@@ -80,10 +80,10 @@ pub(super) async fn gather(broker: &LocalBroker, config: &Config, patience: Dura
     listen.extend(config.admin.listen.clone().map(|address| ("admin.listen", address)));
 
     let is_running = process.is_some();
-    let seed = |seed: &HostPort| place("cluster.seeds", seed.clone(), is_running || *seed != own, patience);
+    let seed = |seed: &HostPort| probe_address("cluster.seeds", seed.clone(), is_running || *seed != own, patience);
     let (ports, advertised, seeds) = tokio::join!(
         join_all(listen.into_iter().map(|(key, address)| port(key, address, process, patience))),
-        join_all(told.into_iter().map(|(key, address)| place(key, address, is_running, patience))),
+        join_all(told.into_iter().map(|(key, address)| probe_address(key, address, is_running, patience))),
         join_all(config.cluster.seeds.iter().map(seed)),
     );
     Network { is_running, ports, advertised, seeds }
@@ -93,7 +93,7 @@ async fn within<T>(patience: Duration, work: impl Future<Output = io::Result<T>>
     timeout(patience, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn place(key: &'static str, address: HostPort, is_called: bool, patience: Duration) -> Place {
+async fn probe_address(key: &'static str, address: HostPort, is_called: bool, patience: Duration) -> ProbedAddress {
     let resolved = within(patience, lookup_host(address.to_string())).await.map(Vec::from_iter);
     let answer = match &resolved {
         Ok(all) if is_called && address.port != 0 => {
@@ -101,7 +101,7 @@ async fn place(key: &'static str, address: HostPort, is_called: bool, patience: 
         }
         _ => None,
     };
-    Place { key, address, resolved, answer }
+    ProbedAddress { key, address, resolved, answer }
 }
 
 async fn port(key: &'static str, address: HostPort, broker: Option<u32>, patience: Duration) -> Port {
@@ -117,12 +117,12 @@ async fn port(key: &'static str, address: HostPort, broker: Option<u32>, patienc
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied && broker.is_some() => State::Own,
         Err(error) => State::Unusable(error),
     };
-    Port { place: place(key, address, false, patience).await, state }
+    Port { place: probe_address(key, address, false, patience).await, state }
 }
 
-pub(super) fn judge(network: &Network, config: &Config) -> Vec<Finding> {
-    let list = |places: &mut dyn Iterator<Item = &Place>| {
-        some_of(&places.map(|place| place.address.to_string()).collect::<Vec<_>>())
+pub(super) fn evaluate(network: &Network, config: &Config) -> Vec<Finding> {
+    let list = |places: &mut dyn Iterator<Item = &ProbedAddress>| {
+        abbreviated_list(&places.map(|place| place.address.to_string()).collect::<Vec<_>>())
     };
     let (ports, told) = (list(&mut network.ports.iter().map(|it| &it.place)), list(&mut network.advertised.iter()));
     let [ports, told] = match network.is_running {
@@ -144,7 +144,7 @@ pub(super) fn judge(network: &Network, config: &Config) -> Vec<Finding> {
 }
 
 fn listens(port: &Port, is_running: bool) -> Option<Finding> {
-    let Place { key, address, .. } = &port.place;
+    let ProbedAddress { key, address, .. } = &port.place;
     Some(match &port.state {
         State::Free if is_running && address.port != 0 => Check::Ports.warning(
             format!("the broker is running but not listening on {address} ({key}): it is not ready, or was started with an older configuration"),
@@ -169,14 +169,14 @@ fn listens(port: &Port, is_running: bool) -> Option<Finding> {
     })
 }
 
-fn unresolved(check: Check, place: &Place) -> Option<Finding> {
-    let Place { key, address, resolved, .. } = place;
+fn unresolved(check: Check, place: &ProbedAddress) -> Option<Finding> {
+    let ProbedAddress { key, address, resolved, .. } = place;
     let seen = format!("{address} ({key}) does not resolve on this host: {}", resolved.as_ref().err()?);
     Some(check.problem(seen, format!("correct {key}, or add {} to DNS or /etc/hosts", address.host)))
 }
 
-fn advertised(place: &Place) -> Option<Finding> {
-    let Place { key, address, answer, .. } = place;
+fn advertised(place: &ProbedAddress) -> Option<Finding> {
+    let ProbedAddress { key, address, answer, .. } = place;
     let Some(Err(error)) = answer else { return unresolved(Check::Advertised, place) };
     Some(Check::Advertised.warning(
         format!("the advertised address {address} ({key}) is unreachable from this host: {error}"),
@@ -184,7 +184,7 @@ fn advertised(place: &Place) -> Option<Finding> {
     ))
 }
 
-fn seed(place: &Place) -> Option<Finding> {
+fn seed(place: &ProbedAddress) -> Option<Finding> {
     let Some(Err(error)) = &place.answer else { return unresolved(Check::Seeds, place) };
     Some(Check::Seeds.warning(
         format!("the seed {} is unreachable: {error}. A new cluster waits for all seeds", place.address),
@@ -194,7 +194,7 @@ fn seed(place: &Place) -> Option<Finding> {
 
 fn loopback(network: &Network) -> Vec<Finding> {
     let Some(other) = network.seeds.iter().find(|seed| seed.is_public()) else { return Vec::new() };
-    let finding = |Place { key, address, .. }: &Place| {
+    let finding = |ProbedAddress { key, address, .. }: &ProbedAddress| {
         let seen = format!("the seed {} is not a loopback address, but {key} is {address}", other.address);
         let mend = format!("listen on 0.0.0.0, and set {key} to \"THIS-MACHINE:{}\"", address.port);
         match *key {

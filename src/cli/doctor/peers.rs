@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster::{Cluster, Peer, Told};
-use super::finding::{Check, Finding, Seen, Severity, some_of};
+use super::cluster::{Cluster, Peer, PeerReport};
+use super::finding::{Check, Finding, Observation, Severity, abbreviated_list};
 use crate::cli::host::NoContact;
 use crate::config::Config;
 
@@ -12,13 +12,13 @@ const SKEW_MS_WARNING: u64 = 1_000;
 const SKEW_MS_PROBLEM: u64 = 60_000;
 
 /// Checks that a broker responds and belongs to the right cluster. `own_id` is the cluster id stored in the data directory.
-pub(super) fn answers(no_contact: Option<&NoContact>, cluster: &Seen<Cluster>, own_id: Option<&str>) -> Finding {
-    const MEND: &str =
+pub(super) fn check_reachability(no_contact: Option<&NoContact>, cluster: &Observation<Cluster>, own_id: Option<&str>) -> Finding {
+    const FIX: &str =
         "check the broker's log with journalctl -u ottla; or specify another broker with --brokers and credentials";
     let cluster = match (no_contact, cluster) {
         (Some(NoContact::NotTried(why)), _) => return Check::BrokerAnswers.skipped(*why),
-        (Some(NoContact::Failed(failure)), _) => return Check::BrokerAnswers.problem(failure.to_string(), MEND),
-        (None, Err(why)) => return Check::BrokerAnswers.problem(why, MEND),
+        (Some(NoContact::Failed(failure)), _) => return Check::BrokerAnswers.problem(failure.to_string(), FIX),
+        (None, Err(why)) => return Check::BrokerAnswers.problem(why, FIX),
         (None, Ok(cluster)) => cluster,
     };
     match (cluster.id.as_deref(), own_id) {
@@ -30,10 +30,10 @@ pub(super) fn answers(no_contact: Option<&NoContact>, cluster: &Seen<Cluster>, o
     }
 }
 
-pub(super) fn judge(cluster: &Seen<Cluster>, config: Option<&Config>) -> Vec<Finding> {
+pub(super) fn evaluate(cluster: &Observation<Cluster>, config: Option<&Config>) -> Vec<Finding> {
     let mut found = vec![
         Check::Health.of(cluster, |cluster| Check::Health.of(&cluster.problems, |problems| health(problems))),
-        Check::Level.of(cluster, |cluster| Check::Level.of(&cluster.levels, |levels| level(*levels))),
+        Check::Level.of(cluster, |cluster| Check::Level.of(&cluster.levels, |levels| check_cluster_version(*levels))),
     ];
     match cluster {
         Ok(cluster) => found.extend([skew(&cluster.peers), versions(&cluster.peers)].concat()),
@@ -66,10 +66,10 @@ fn health(problems: &[String]) -> Finding {
     }
 }
 
-fn level(levels: Option<(i16, i16)>) -> Finding {
+fn check_cluster_version(levels: Option<(i16, i16)>) -> Finding {
     match levels {
         None => Check::Level.skipped("the queried broker does not support cluster versions"),
-        Some((now, newest)) if now < newest => Check::Level.found(
+        Some((now, newest)) if now < newest => Check::Level.finding(
             Severity::Note,
             format!("the cluster version is {now}, but this release supports version {newest}"),
             "once all brokers run this release and you will not roll back: ottla cluster upgrade --apply",
@@ -81,7 +81,7 @@ fn level(levels: Option<(i16, i16)>) -> Finding {
 fn skew(peers: &[Peer]) -> Vec<Finding> {
     let finding = |Peer { id, told }: &Peer| {
         let ahead_ms = match told {
-            Ok(Some(Told { ahead_ms, .. })) => *ahead_ms,
+            Ok(Some(PeerReport { ahead_ms, .. })) => *ahead_ms,
             Ok(None) => return Some(Check::ClockSkew.skipped(format!("broker {id} runs a release that does not report its time"))),
             Err(why) => return Some(Check::ClockSkew.skipped(format!("broker {id}: {why}"))),
         };
@@ -92,26 +92,26 @@ fn skew(peers: &[Peer]) -> Vec<Finding> {
         };
         let (seconds, side) = (ahead_ms.unsigned_abs() as f64 / 1e3, if ahead_ms > 0 { "ahead of" } else { "behind" });
         let seen = format!("the clock of broker {id} is {seconds:.1} s {side} the local clock");
-        Some(Check::ClockSkew.found(severity, seen, "on both machines: sudo timedatectl set-ntp true"))
+        Some(Check::ClockSkew.finding(severity, seen, "on both machines: sudo timedatectl set-ntp true"))
     };
     Check::ClockSkew.or_ok(peers.iter().filter_map(finding).collect(), "all broker clocks are within one second of the local clock")
 }
 
 fn versions(peers: &[Peer]) -> Vec<Finding> {
-    const UNTOLD: &str = "an unknown older version";
+    const UNKNOWN_VERSION: &str = "an unknown older version";
     let (mut brokers, mut found) = (BTreeMap::<&str, Vec<String>>::new(), Vec::new());
     for Peer { id, told } in peers {
         match told {
-            Ok(told) => brokers.entry(told.as_ref().map_or(UNTOLD, |it| &it.version)).or_default().push(id.to_string()),
+            Ok(told) => brokers.entry(told.as_ref().map_or(UNKNOWN_VERSION, |it| &it.version)).or_default().push(id.to_string()),
             Err(why) => found.push(Check::Versions.skipped(format!("broker {id}: {why}"))),
         }
     }
 
     let each: Vec<String> =
-        brokers.iter().map(|(version, ids)| format!("{version} on broker {}", some_of(ids))).collect();
+        brokers.iter().map(|(version, ids)| format!("{version} on broker {}", abbreviated_list(ids))).collect();
     match each[..] {
         [] => found.extend(peers.is_empty().then(|| Check::Versions.skipped("the cluster lists no broker"))),
-        [_] if brokers.contains_key(UNTOLD) => found.push(Check::Versions.skipped(each.concat())),
+        [_] if brokers.contains_key(UNKNOWN_VERSION) => found.push(Check::Versions.skipped(each.concat())),
         [_] => found.push(Check::Versions.ok(each.concat())),
         _ => found.push(Check::Versions.warning(
             format!("the brokers run different versions: {}", each.join("; ")),
@@ -152,7 +152,7 @@ fn replicas(cluster: &Cluster) -> Vec<Finding> {
         let topics: Vec<&String> =
             cluster.topics.iter().filter(|(_, it)| **it == replicas).map(|(name, _)| name).collect();
         let mend = "increase their replication factor to three: kafka-reassign-partitions.sh --execute";
-        (!topics.is_empty()).then(|| Check::Replicas.warning(format!("{harm}: {}", some_of(&topics)), mend))
+        (!topics.is_empty()).then(|| Check::Replicas.warning(format!("{harm}: {}", abbreviated_list(&topics)), mend))
     };
     let one = (cluster.brokers >= 3).then_some((1, "topics with one replica lose data if a single disk fails"));
     [(2, "topics with two replicas are unavailable while either broker is offline")]

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::finding::{Check, Finding, Seen};
+use super::finding::{Check, Finding, Observation};
 use crate::cli::host::{LocalBroker, User, now_ms};
-use crate::cli::value::for_shell;
+use crate::cli::value::shell_quote;
 use crate::clock::{Clock, SystemClock};
 use crate::config::{Audit, CertificateFiles, Config, Secret};
 use crate::net::{Network, TokioNetwork};
@@ -16,14 +16,14 @@ const DAY_SECONDS: i64 = 86_400;
 const WARN_WITHIN_DAYS: i64 = 30;
 const RENEW: &str =
     "run `ottla cluster certs --dir DIR` on the host that has the CA, and copy the files; no restart is needed";
-const NEW_AUTHORITY: &str =
+const NEW_CA: &str =
     "create a new CA with `ottla cluster certs --dir NEW`, and roll it out as described in docs/guides/security.md";
 
 pub(super) struct Secrets {
     /// The name of the broker's user.
     user: String,
     /// The result of loading the files the way the broker does at startup.
-    opening: Seen<Result<(), String>>,
+    opening: Observation<Result<(), String>>,
     /// An error for each secret whose environment variable is not set for this command.
     unset: Vec<String>,
     files: Vec<SecretFile>,
@@ -38,7 +38,7 @@ struct SecretFile {
 
 struct Certificate {
     path: PathBuf,
-    seconds_left: Seen<i64>,
+    seconds_left: Observation<i64>,
     mend: &'static str,
 }
 
@@ -66,16 +66,16 @@ pub(super) fn gather(broker: &LocalBroker, config: &Config) -> Secrets {
     }
 
     let file = |path: PathBuf| SecretFile {
-        is_open_to_all: User::STRANGER.may_read(&path),
+        is_open_to_all: User::NOBODY.may_read(&path),
         is_closed_to_broker: user.may_read(&path) == Some(false),
         path,
     };
     // A chain expires with its earliest certificate. A CA bundle uses the latest expiry, because an old CA may be in the middle of a rotation.
     let own = cert.into_iter().map(|path| certificate(path, RENEW, i64::min));
-    let authority = ca.into_iter().filter(|path| path.exists()).map(|path| certificate(path, NEW_AUTHORITY, i64::max));
+    let authority = ca.into_iter().filter(|path| path.exists()).map(|path| certificate(path, NEW_CA, i64::max));
     Secrets {
         user: user.name(),
-        opening: opening(config, &user),
+        opening: load_security_files(config, &user),
         unset,
         files: paths.into_iter().map(file).collect(),
         certificates: own.chain(authority).collect(),
@@ -88,22 +88,22 @@ fn certificate(path: PathBuf, mend: &'static str, choose: fn(i64, i64) -> i64) -
 }
 
 /// Loads the security files the way the broker does at startup. Skips secrets in environment variables, which belong to the broker's process.
-fn opening(config: &Config, user: &User) -> Seen<Result<(), String>> {
+fn load_security_files(config: &Config, user: &User) -> Observation<Result<(), String>> {
     let mut config = Config { audit: Audit::default(), ..config.clone() };
     for secret in [&mut config.security.admin_password, &mut config.admin.token, &mut config.admin.otlp_authorization] {
         secret.take_if(|secret| matches!(secret, Secret::Env(_)));
     }
     let (network, clock): (Arc<dyn Network>, Arc<dyn Clock>) = (Arc::new(TokioNetwork), Arc::new(SystemClock));
     match Security::open(&config, &network, &clock) {
-        Err(why) if why.contains("Permission denied") && User::this().id != user.id => {
+        Err(why) if why.contains("Permission denied") && User::current().id != user.id => {
             Err(format!("{why}: run this command with sudo"))
         }
         opened => Ok(opened.map(drop)),
     }
 }
 
-pub(super) fn judge(secrets: &Secrets) -> Vec<Finding> {
-    let (user, word) = (&secrets.user, |path: &Path| for_shell(&path.to_string_lossy()));
+pub(super) fn evaluate(secrets: &Secrets) -> Vec<Finding> {
+    let (user, word) = (&secrets.user, |path: &Path| shell_quote(&path.to_string_lossy()));
     let mut usable: Vec<Finding> = secrets.unset.iter().map(|why| Check::SecurityFiles.skipped(why)).collect();
     match &secrets.opening {
         Ok(Ok(())) => {}

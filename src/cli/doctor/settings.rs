@@ -6,7 +6,7 @@ use crate::config::{Config, Durability, Problem, Problems};
 /// A retention below one hour was probably given in seconds: a week in seconds is read as 10 minutes, and a month as about 45.
 const RETENTION_MS_MIN: i64 = 3_600_000;
 
-pub(super) fn judge(config: &Result<Config, Problems>) -> Vec<Finding> {
+pub(super) fn evaluate(config: &Result<Config, Problems>) -> Vec<Finding> {
     let mistake = |problem: &Problem| {
         Check::Config
             .problem(problem.to_string(), format!("correct {}, then run `ottla config check FILE`", problem.origin))

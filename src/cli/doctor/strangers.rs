@@ -1,11 +1,11 @@
 //! Checks what unauthenticated clients on the network can do or read.
 
 use super::cluster::Cluster;
-use super::finding::{Check, Finding, Seen, Severity};
+use super::finding::{Check, Finding, Observation, Severity};
 use super::network::Network;
 use crate::config::{Config, Listener, Mechanism, PeerTls};
 
-pub(super) fn judge(config: &Config, network: &Network, cluster: &Seen<Cluster>) -> Vec<Finding> {
+pub(super) fn evaluate(config: &Config, network: &Network, cluster: &Observation<Cluster>) -> Vec<Finding> {
     let enforces = cluster.as_ref().map_err(String::clone).and_then(|cluster| cluster.enforces_acls.clone());
     let mut public = config.kafka.all_listeners();
     public.retain(|listener| network.is_public(&listener.listen));
@@ -19,11 +19,11 @@ pub(super) fn judge(config: &Config, network: &Network, cluster: &Seen<Cluster>)
 }
 
 /// Lowers `severity` to a note if the operator has explicitly allowed open access with `security.open`.
-fn unless_meant(config: &Config, severity: Severity) -> Severity {
+fn downgrade_if_open(config: &Config, severity: Severity) -> Severity {
     if config.security.open { Severity::Note } else { severity }
 }
 
-fn open_ports(config: &Config, network: &Network, public: &[Listener], enforces: &Seen<bool>) -> Finding {
+fn open_ports(config: &Config, network: &Network, public: &[Listener], enforces: &Observation<bool>) -> Finding {
     // A cluster that is bootstrapped with a super user enforces ACLs.
     let enforces = enforces.clone().unwrap_or(config.security.has_super_user());
     let is_guarded = enforces && !config.security.super_users.iter().any(|user| user == "User:ANONYMOUS");
@@ -37,15 +37,15 @@ fn open_ports(config: &Config, network: &Network, public: &[Listener], enforces:
     if open.is_empty() {
         return Check::Strangers.ok("no port is open to unauthenticated remote clients");
     }
-    Check::Strangers.found(
-        unless_meant(config, Severity::Problem),
+    Check::Strangers.finding(
+        downgrade_if_open(config, Severity::Problem),
         format!("any client that can reach {} can read, change and delete everything", open.join(" or ")),
         "`ottla cluster certs --dir certs` prints the settings that secure a new cluster; \
          docs/guides/security.md explains how to secure a running one",
     )
 }
 
-fn acls(config: &Config, enforces: &Seen<bool>) -> Finding {
+fn acls(config: &Config, enforces: &Observation<bool>) -> Finding {
     let knows_users = config.kafka.all_listeners().iter().any(Listener::authenticates);
     if !knows_users && !config.security.has_super_user() {
         return Check::Acls.ok("ACLs do not apply because clients are not authenticated");
@@ -60,8 +60,8 @@ fn acls(config: &Config, enforces: &Seen<bool>) -> Finding {
 
 fn admin(config: &Config, network: &Network) -> Finding {
     match config.admin.listen.as_ref().filter(|listen| network.is_public(listen)) {
-        Some(listen) if config.admin.token.is_none() => Check::AdminPort.found(
-            unless_meant(config, Severity::Warning),
+        Some(listen) if config.admin.token.is_none() => Check::AdminPort.finding(
+            downgrade_if_open(config, Severity::Warning),
             format!("{listen} exposes topic and group names to any host that can reach it"),
             "in [admin]: token = \"file:/etc/ottla/admin.token\", or listen = \"127.0.0.1:9644\"",
         ),

@@ -32,7 +32,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         let mut coordinator = client.coordinator(name).await?;
         let request = DeleteGroupsRequest { groups_names: vec![name.as_str().into()] };
         let code_of = |response: &DeleteGroupsResponse| Some(response.results.first()?.error_code);
-        let response = client.ask_coordinator(name, &mut coordinator, &request, code_of).await?;
+        let response = client.call_coordinator(name, &mut coordinator, &request, code_of).await?;
         let code = code_of(&response).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         values.push(json!({"group": name, "deleted": !code.is_error(), "error": code.is_error().then(|| code.name())}));
         let is_fine = args.if_exists && code == ErrorCode::GROUP_ID_NOT_FOUND;

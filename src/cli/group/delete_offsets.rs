@@ -50,7 +50,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 
     let mut coordinator = client.coordinator(&args.group).await?;
     let request = OffsetDeleteRequest { group_id: args.group.as_str().into(), topics };
-    let response = client.ask_coordinator(&args.group, &mut coordinator, &request, |it| Some(it.error_code)).await?;
+    let response = client.call_coordinator(&args.group, &mut coordinator, &request, |it| Some(it.error_code)).await?;
     match response.error_code {
         ErrorCode::GROUP_ID_NOT_FOUND => return Err(Failure::NoGroup(args.group.clone())),
         code if code.is_error() => {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::description::{Group, described};
+use super::description::{Group, describe_group};
 use super::members;
-use super::offsets::{COLUMNS, Partition, PartitionProgress, standings};
+use super::offsets::{COLUMNS, Partition, PartitionProgress, fetch_progress};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use crate::cli::value;
 use crate::protocol::consumer_protocol::CONSUMER;
 
-type Standings = BTreeMap<Partition, PartitionProgress>;
+type GroupProgress = BTreeMap<Partition, PartitionProgress>;
 
 /// Show the type, state, members, offsets and lag of groups.
 #[derive(Debug, clap::Args)]
@@ -31,8 +31,8 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let mut values = Vec::new();
     for (at, name) in args.groups.iter().enumerate() {
-        let group = described(&mut client, name).await?;
-        let standings = standings(&mut client, name, &group).await?;
+        let group = describe_group(&mut client, name).await?;
+        let standings = fetch_progress(&mut client, name, &group).await?;
         if args.format == Format::Json {
             values.push(json(name, &group, &standings));
             continue;
@@ -45,12 +45,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if args.format == Format::Json { print_json(&json!({ "groups": values })) } else { Ok(()) }
 }
 
-fn lag(standings: &Standings) -> i64 {
+fn lag(standings: &GroupProgress) -> i64 {
     standings.values().filter_map(|standing| standing.lag()).sum()
 }
 
 /// Returns a group as JSON. Classic and consumer groups have the same keys; a key that does not apply to the group's type is null.
-pub(in crate::cli) fn json(name: &str, group: &Group, standings: &Standings) -> Value {
+pub(in crate::cli) fn json(name: &str, group: &Group, standings: &GroupProgress) -> Value {
     let offsets = standings.iter().map(|(partition, standing)| standing.json(partition));
     json!({"group": name, "state": group.state, "type": group.kind.name(), "protocol_type": group.protocol_type,
            "protocol": group.protocol, "assignor": group.assignor(), "coordinator": group.coordinator,
@@ -59,7 +59,7 @@ pub(in crate::cli) fn json(name: &str, group: &Group, standings: &Standings) -> 
            "offsets": offsets.collect::<Vec<_>>()})
 }
 
-fn print(name: &str, group: &Group, standings: &Standings) -> Result<(), Failure> {
+fn print(name: &str, group: &Group, standings: &GroupProgress) -> Result<(), Failure> {
     let or_none = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
     let mut lines =
         vec![("Group", name.to_owned()), ("Type", group.kind.name().to_owned()), ("State", or_none(&group.state))];

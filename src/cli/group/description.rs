@@ -107,7 +107,7 @@ impl Group {
 
 impl Member {
     /// Returns the target assignment if it differs from the current assignment.
-    pub(in crate::cli) fn moving_to(&self) -> Option<&Assignment> {
+    pub(in crate::cli) fn pending_target(&self) -> Option<&Assignment> {
         (self.target != self.share).then_some(&self.target)
     }
 
@@ -171,13 +171,13 @@ impl Assignment {
 ///
 /// # Errors
 /// Returns [`Failure::NoGroup`] if the group does not exist.
-pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result<Group, Failure> {
+pub(in crate::cli) async fn describe_group(client: &mut Client, name: &str) -> Result<Group, Failure> {
     let mut coordinator = client.coordinator(name).await?;
     // Brokers before Kafka 3.7 do not support ConsumerGroupDescribe, and later ones may have it disabled.
     if client.broker(coordinator).await?.version(ApiKey::ConsumerGroupDescribe).is_ok() {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
-        let asked = client.ask_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
-        let found = asked.await?.groups.into_iter().next().ok_or_else(|| unnamed(name))?;
+        let asked = client.call_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
+        let found = asked.await?.groups.into_iter().next().ok_or_else(|| missing_from_response(name))?;
         let refused = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&found.error_code);
         if !refused {
             check(name, found.error_code, found.error_message.as_deref())?;
@@ -186,8 +186,8 @@ pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result
     }
 
     let request = DescribeGroupsRequest { groups: vec![name.into()], ..DescribeGroupsRequest::default() };
-    let asked = client.ask_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
-    let found = asked.await?.groups.into_iter().next().ok_or_else(|| unnamed(name))?;
+    let asked = client.call_coordinator(name, &mut coordinator, &request, |it| Some(it.groups.first()?.error_code));
+    let found = asked.await?.groups.into_iter().next().ok_or_else(|| missing_from_response(name))?;
     if is_missing(&found) {
         return Err(Failure::NoGroup(name.to_owned()));
     }
@@ -195,7 +195,7 @@ pub(in crate::cli) async fn described(client: &mut Client, name: &str) -> Result
     Ok(Group::of_classic(coordinator, found))
 }
 
-fn unnamed(name: &str) -> Failure {
+fn missing_from_response(name: &str) -> Failure {
     Failure::Data { what: format!("group {name}"), problem: "missing from the coordinator's response".to_owned() }
 }
 
@@ -244,8 +244,8 @@ mod tests {
             Member::of_modern(modern::Member { assignment, target_assignment, ..Default::default() })
         };
         let settled = member(&[("b", &[1, 0]), ("a", &[2])], &[("a", &[2]), ("b", &[0, 1])]);
-        assert_eq!(settled.moving_to(), None, "the assignments differ only in order");
+        assert_eq!(settled.pending_target(), None, "the assignments differ only in order");
         let moving = member(&[("a", &[0, 1])], &[("a", &[0])]);
-        assert_eq!(moving.moving_to(), Some(&Assignment::Partitions(vec![("a".to_owned(), vec![0])])));
+        assert_eq!(moving.pending_target(), Some(&Assignment::Partitions(vec![("a".to_owned(), vec![0])])));
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::description::described;
+use super::description::describe_group;
 use super::offsets::committed;
 use crate::cli::connect::{Connect, Failure, print_json};
 use crate::cli::value;
@@ -20,7 +20,7 @@ pub struct Args {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    described(&mut client, &args.group).await?;
+    describe_group(&mut client, &args.group).await?;
     let offsets = committed(&mut client, &args.group).await?;
     let offset = |((topic, partition), offset): (&(String, i32), &i64)| json!({"topic": topic, "partition": partition, "offset": offset});
     print_json(&json!({"group": args.group, "offsets": offsets.iter().map(offset).collect::<Vec<_>>()}))

@@ -53,7 +53,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let bad = |problem: String| Failure::Data { what: args.file.display().to_string(), problem };
     let bytes = std::fs::read(&args.file).map_err(|error| bad(error.to_string()))?;
     let text = lenient::decode(&bytes).map_err(|error| bad(error.to_string()))?;
-    let exported: Exported = serde_json::from_str(&text).map_err(|error| bad(no_json(&text, &error)))?;
+    let exported: Exported = serde_json::from_str(&text).map_err(|error| bad(describe_json_error(&text, &error)))?;
 
     let group = args.group.clone().unwrap_or(exported.group);
     let mut after: BTreeMap<Partition, i64> = BTreeMap::new();
@@ -70,7 +70,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 /// Formats a JSON parse error, and points out a look-alike character such as a typographic quote if the line contains one.
-fn no_json(text: &str, error: &serde_json::Error) -> String {
+fn describe_json_error(text: &str, error: &serde_json::Error) -> String {
     let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
     lenient::describe_confusable(line).map_or_else(|| error.to_string(), |cause| format!("{error} ({cause})"))
 }
@@ -83,7 +83,7 @@ mod tests {
     fn a_character_that_only_looks_right_is_named() {
         let text = "{\"group\": \"a\",\n \u{201c}offsets\u{201d}: []}";
         let error = serde_json::from_str::<Exported>(text).unwrap_err();
-        let told = no_json(text, &error);
+        let told = describe_json_error(text, &error);
         assert!(told.contains("line 2") && told.contains("column 2 is a typographic quote"), "{told}");
     }
 }

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::description::described;
-use super::offsets::{COLUMNS, standings};
+use super::description::describe_group;
+use super::offsets::{COLUMNS, fetch_progress};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
 use crate::cli::value;
 
@@ -25,8 +25,8 @@ pub struct Args {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let group = described(&mut client, &args.group).await?;
-    let standings = standings(&mut client, &args.group, &group).await?;
+    let group = describe_group(&mut client, &args.group).await?;
+    let standings = fetch_progress(&mut client, &args.group, &group).await?;
     if args.format == Format::Json {
         let lag: i64 = standings.values().filter_map(|standing| standing.lag()).sum();
         let offsets: Vec<_> = standings.iter().map(|(partition, standing)| standing.json(partition)).collect();

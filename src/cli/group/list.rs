@@ -36,7 +36,7 @@ pub(in crate::cli) async fn all_groups(client: &mut Client) -> Result<Vec<Listed
     let brokers: Vec<i32> = client.brokers().keys().copied().collect();
     let mut groups = Vec::new();
     for broker in brokers {
-        let response = client.ask_broker(broker, &ListGroupsRequest::default()).await?;
+        let response = client.call_broker(broker, &ListGroupsRequest::default()).await?;
         ClientError::check(&format!("ListGroups of broker {broker}"), response.error_code, None)?;
         groups.extend(response.groups);
     }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::description::{Assignment, Kind, Member, described};
+use super::description::{Assignment, Kind, Member, describe_group};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
 use crate::cli::value;
 
@@ -27,7 +27,7 @@ const MOVING_COLUMNS: [&str; 7] = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOC
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let group = described(&mut client, &args.group).await?;
+    let group = describe_group(&mut client, &args.group).await?;
     if args.format == Format::Json {
         let members: Vec<_> = group.members.iter().map(json).collect();
         return print_json(&json!({"group": args.group, "type": group.kind.name(), "members": members}));
@@ -36,12 +36,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 pub(super) fn print(members: &[Member]) -> Result<(), Failure> {
-    if members.iter().all(|member| member.moving_to().is_none()) {
+    if members.iter().all(|member| member.pending_target().is_none()) {
         return print_table(COLUMNS, &members.iter().map(row).collect::<Vec<_>>());
     }
     let moving = |member: &Member| {
         let [id, instance, client, host, epoch, partitions] = row(member);
-        [id, instance, client, host, epoch, partitions, shown(&member.target)]
+        [id, instance, client, host, epoch, partitions, format_assignment(&member.target)]
     };
     print_table(MOVING_COLUMNS, &members.iter().map(moving).collect::<Vec<_>>())
 }
@@ -54,11 +54,11 @@ fn row(member: &Member) -> [String; 6] {
         member.client.clone(),
         member.host.clone(),
         or_none(member.epoch.map(|epoch| epoch.to_string())),
-        shown(&member.share),
+        format_assignment(&member.share),
     ]
 }
 
-fn shown(share: &Assignment) -> String {
+fn format_assignment(share: &Assignment) -> String {
     let topic = |(name, partitions): &(String, Vec<i32>)| {
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
         format!("{name}[{}]", partitions.join(","))
@@ -73,11 +73,11 @@ fn shown(share: &Assignment) -> String {
 pub(super) fn json(member: &Member) -> Value {
     json!({"member": member.id, "instance": member.instance, "client": member.client, "host": member.host,
            "type": member.kind.map(Kind::name), "epoch": member.epoch,
-           "assignment": share_json(&member.share), "target_assignment": share_json(&member.target)})
+           "assignment": assignment_json(&member.share), "target_assignment": assignment_json(&member.target)})
 }
 
 /// Returns an assignment as JSON, or null if it is not in the consumer protocol format.
-fn share_json(share: &Assignment) -> Value {
+fn assignment_json(share: &Assignment) -> Value {
     let topic = |(topic, partitions): &(String, Vec<i32>)| json!({"topic": topic, "partitions": partitions});
     match share {
         Assignment::Partitions(topics) => topics.iter().map(topic).collect(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::description::{Assignment, Group, described};
+use super::description::{Assignment, Group, describe_group};
 use crate::cli::client::{Client, ClientError, OffsetSpec};
 use crate::cli::connect::Failure;
 use crate::protocol::api::ApiKey;
@@ -77,7 +77,7 @@ pub(in crate::cli) async fn commits(
         (request.group_id, request.topics) = (group.into(), None);
     }
     let code_of = |it: &OffsetFetchResponse| Some(it.groups.first().map_or(it.error_code, |group| group.error_code));
-    let response = client.ask_coordinator(group, &mut coordinator, &request, code_of).await?;
+    let response = client.call_coordinator(group, &mut coordinator, &request, code_of).await?;
 
     let refused = |code| ClientError::Refused { what: format!("OffsetFetch of group {group}"), code, message: None };
     let codes = response.groups.iter().map(|group| group.error_code).chain([response.error_code]);
@@ -110,7 +110,7 @@ pub(in crate::cli) async fn commits(
 /// Returns the group's progress in each partition that has a committed offset or is assigned to a member.
 ///
 /// Deleted topics are omitted.
-pub(in crate::cli) async fn standings(
+pub(in crate::cli) async fn fetch_progress(
     client: &mut Client,
     name: &str,
     group: &Group,
@@ -155,7 +155,7 @@ async fn bounds(
     let wanted: Vec<i32> = partitions.iter().copied().filter(|partition| there.contains(partition)).collect();
     let start = client.list_offsets(topic, &wanted, OffsetSpec::Start).await?;
     let end = client.list_offsets(topic, &wanted, OffsetSpec::End).await?;
-    let offsets = |found: BTreeMap<i32, crate::cli::client::Found>| {
+    let offsets = |found: BTreeMap<i32, crate::cli::client::ListedOffset>| {
         found.into_iter().map(|(partition, found)| (partition, found.offset)).collect()
     };
     Ok((offsets(start), offsets(end)))
@@ -163,7 +163,7 @@ async fn bounds(
 
 /// Returns a phrase such as "its 3 members" for messages, or `None` if the group is empty. A group's offsets can be set only while it is empty.
 pub(in crate::cli) async fn active_members(client: &mut Client, group: &str) -> Result<Option<String>, Failure> {
-    match described(client, group).await {
+    match describe_group(client, group).await {
         Ok(found) => Ok(match found.members.len() {
             0 => None,
             1 => Some("its member".to_owned()),
@@ -214,7 +214,7 @@ pub(in crate::cli) async fn commit_with_metadata(
     let code_of = |it: &OffsetCommitResponse| {
         it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).find(|code| code.is_error())
     };
-    let response = client.ask_coordinator(group, &mut coordinator, &request, code_of).await?;
+    let response = client.call_coordinator(group, &mut coordinator, &request, code_of).await?;
     let answers = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
     for (topic, partition) in answers {
         if partition.error_code == ErrorCode::UNKNOWN_MEMBER_ID {

@@ -48,7 +48,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let before = committed(&mut client, &args.group).await?;
     let target = args.to.map_or_else(|| Target::Shift(args.shift.unwrap_or(0)), Target::To);
-    let after = wanted(&mut client, &args.topics, target, &before).await?;
+    let after = target_offsets(&mut client, &args.topics, target, &before).await?;
     if after.is_empty() {
         let message = format!("group {} has no committed offsets to reset; specify the topics with --topics", args.group);
         return Err(Failure::Usage(message));
@@ -99,7 +99,7 @@ pub(in crate::cli) enum Target {
 }
 
 /// Computes the new offsets for the topics in `named`, or, if it is empty, for all topics with committed offsets.
-pub(in crate::cli) async fn wanted(
+pub(in crate::cli) async fn target_offsets(
     client: &mut Client,
     named: &[String],
     target: Target,

@@ -12,11 +12,11 @@ use crate::cli::connect::Failure;
 use crate::config::{Config, Flag, Problems, Secret};
 
 /// The default configuration paths: the one that the package installs, and the one that `docs/guides/operations.md` uses.
-const USUAL_FILES: [&str; 2] = ["/etc/ottla/ottla.toml", "/etc/ottla.toml"];
+const DEFAULT_CONFIG_FILES: [&str; 2] = ["/etc/ottla/ottla.toml", "/etc/ottla.toml"];
 
 /// The arguments that select the local broker.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Which {
+pub(in crate::cli) struct BrokerSelector {
     /// The broker's configuration file. Without --config and --data-dir, /etc/ottla/ottla.toml or /etc/ottla.toml is used if it exists.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -36,10 +36,10 @@ pub(in crate::cli) struct LocalBroker {
     pub(in crate::cli) process: Option<Process>,
 }
 
-impl Which {
+impl BrokerSelector {
     /// Loads the configuration the way `ottla serve` does. If the broker is running, its own flags and environment are applied.
     pub(in crate::cli) fn find(&self) -> Result<LocalBroker, Failure> {
-        let usual = || USUAL_FILES.iter().map(PathBuf::from).find(|file| self.data_dir.is_none() && file.exists());
+        let usual = || DEFAULT_CONFIG_FILES.iter().map(PathBuf::from).find(|file| self.data_dir.is_none() && file.exists());
         let (file, environment) = (self.config.clone().or_else(usual), environment());
         // The file is read more than once, and a pipe would be empty on the second read.
         if let Some(file) = file.as_ref().filter(|file| file.exists() && !file.is_file()) {
@@ -53,7 +53,7 @@ impl Which {
 
         let data_dir = self.data_dir.clone().or_else(|| Some(config.as_ref().ok()?.broker.data_dir.clone()));
         // A relative path in the file is resolved against the broker's working directory, which may differ from this command's.
-        let homes = file.as_deref().filter(|_| self.data_dir.is_none()).map(Process::homes_with).unwrap_or_default();
+        let homes = file.as_deref().filter(|_| self.data_dir.is_none()).map(Process::working_dirs_for_config).unwrap_or_default();
         let data_dir = data_dir.map(|dir| {
             let here = std::path::absolute(&dir).unwrap_or_else(|_| dir.clone());
             let mut places = [here.clone()].into_iter().chain(homes.iter().map(|home| home.join(&dir)));
@@ -96,8 +96,8 @@ impl LocalBroker {
     pub(in crate::cli) fn user(&self) -> User {
         let owner = || fs::metadata(self.data_dir.as_ref()?).ok().map(|dir| User::of(dir.uid()));
         let running = self.process.as_ref().map(|process| process.user.clone());
-        let packaged = || self.file.as_ref().filter(|file| *file == USUAL_FILES[0]).and_then(|_| User::named("ottla"));
-        running.or_else(|| owner().filter(|owner| !owner.is_root())).or_else(packaged).unwrap_or_else(User::this)
+        let packaged = || self.file.as_ref().filter(|file| *file == DEFAULT_CONFIG_FILES[0]).and_then(|_| User::named("ottla"));
+        running.or_else(|| owner().filter(|owner| !owner.is_root())).or_else(packaged).unwrap_or_else(User::current)
     }
 
     /// Reads a secret that the broker's configuration refers to. Errors never contain any part of the secret.

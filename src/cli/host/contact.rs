@@ -33,16 +33,16 @@ pub(in crate::cli) async fn contact(
 ) -> Result<Result<Client, NoContact>, Failure> {
     let profile = connect.login.profile().map_err(Failure::Usage)?;
     if !connect.brokers.is_empty() || profile.brokers.is_some() {
-        return match connect.client_by(&profile).await {
+        return match connect.client_with_profile(&profile).await {
             Err(usage @ Failure::Usage(_)) => Err(usage),
             client => Ok(client.map_err(NoContact::Failed)),
         };
     }
     let given = connect.login.credentials(&profile, None).map_err(Failure::Usage)?;
-    Ok(own(broker, given, connect).await)
+    Ok(connect_local(broker, given, connect).await)
 }
 
-async fn own(broker: &LocalBroker, given: Credentials, connect: &Connect) -> Result<Client, NoContact> {
+async fn connect_local(broker: &LocalBroker, given: Credentials, connect: &Connect) -> Result<Client, NoContact> {
     let (Ok(config), Some(_)) = (&broker.config, &broker.process) else {
         return Err(NoContact::NotTried("no running broker was found for this data directory; specify one with --brokers"));
     };

@@ -9,7 +9,7 @@ mod units;
 mod user;
 mod volume;
 
-pub(super) use broker::{LocalBroker, Which};
+pub(super) use broker::{LocalBroker, BrokerSelector};
 pub(super) use contact::{NoContact, contact};
 pub(super) use process::{Process, listening_on};
 pub(super) use units::{in_units, now_ms};

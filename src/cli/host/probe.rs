@@ -22,7 +22,7 @@ const BLOCKS_PER_SYNC: u64 = 8;
 /// The free space that a measurement never uses: four times the broker's own reserve.
 const KEPT_FREE_BYTES: u64 = 64 << 20;
 /// The minimum space needed for a meaningful measurement.
-const ROOM_BYTES_MIN: u64 = 8 << 20;
+const SPACE_BYTES_MIN: u64 = 8 << 20;
 
 /// The size and time limits of a measurement, which ends when it reaches either.
 #[derive(Clone, Copy, Debug)]
@@ -35,11 +35,11 @@ impl Bounds {
     /// Caps the size limit at a quarter of the volume's spare space. Fails if that is too little to measure.
     pub(in crate::cli) fn within(self, volume: &Volume) -> Result<Self, String> {
         match volume.free_bytes.saturating_sub(KEPT_FREE_BYTES) / 4 {
-            room @ ROOM_BYTES_MIN.. => Ok(Self { bytes: self.bytes.min(room), ..self }),
+            room @ SPACE_BYTES_MIN.. => Ok(Self { bytes: self.bytes.min(room), ..self }),
             _ => Err(format!(
                 "only {} are free, but a measurement needs {} to avoid filling the disk",
                 in_units(volume.free_bytes),
-                in_units(KEPT_FREE_BYTES + 4 * ROOM_BYTES_MIN)
+                in_units(KEPT_FREE_BYTES + 4 * SPACE_BYTES_MIN)
             )),
         }
     }
@@ -61,13 +61,13 @@ impl Speed {
 
 /// The latencies of small writes, each followed by a sync.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Syncs {
+pub(in crate::cli) struct SyncLatencies {
     /// The latency of each write and its sync, in ascending order.
     each: Vec<Duration>,
     time: Duration,
 }
 
-impl Syncs {
+impl SyncLatencies {
     pub(in crate::cli) fn count(&self) -> usize {
         self.each.len()
     }
@@ -84,12 +84,12 @@ impl Syncs {
 }
 
 /// The file produced by a sequential write measurement, and the measured throughput.
-pub(in crate::cli) struct Written {
+pub(in crate::cli) struct WrittenFile {
     file: File,
     pub(in crate::cli) speed: Speed,
 }
 
-fn nameless(directory: &Path) -> io::Result<File> {
+fn create_unnamed_file(directory: &Path) -> io::Result<File> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     if let Ok(file) = rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR) {
         return Ok(file.into());
@@ -112,8 +112,8 @@ fn stamp(pages: &mut [u8], position: u64) {
 }
 
 /// Measures the throughput of writing one file sequentially and syncing it.
-pub(in crate::cli) fn write(directory: &Path, bounds: Bounds) -> io::Result<Written> {
-    let (file, mut block) = (nameless(directory)?, noise(BLOCK_BYTES));
+pub(in crate::cli) fn write(directory: &Path, bounds: Bounds) -> io::Result<WrittenFile> {
+    let (file, mut block) = (create_unnamed_file(directory)?, noise(BLOCK_BYTES));
     let (blocks, began) = ((bounds.bytes / BLOCK_BYTES as u64).max(1), Instant::now());
     let mut bytes = 0;
     for number in 1..=blocks {
@@ -127,10 +127,10 @@ pub(in crate::cli) fn write(directory: &Path, bounds: Bounds) -> io::Result<Writ
             }
         }
     }
-    Ok(Written { file, speed: Speed { bytes, time: began.elapsed() } })
+    Ok(WrittenFile { file, speed: Speed { bytes, time: began.elapsed() } })
 }
 
-impl Written {
+impl WrittenFile {
     /// Measures the throughput of reading the file from the device, for at most `time`, and then frees its space.
     pub(in crate::cli) fn read(self, time: Duration) -> io::Result<Speed> {
         // Drop the cached pages, so that reads hit the device even if the file system does not support direct I/O.
@@ -148,7 +148,7 @@ impl Written {
 }
 
 /// Measures sync latency with `threads` threads, each appending pages to its own file and syncing after every page.
-pub(in crate::cli) fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io::Result<Syncs> {
+pub(in crate::cli) fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io::Result<SyncLatencies> {
     let share = (bounds.bytes / u64::from(threads.max(1))).max(PAGE_BYTES as u64);
     let files = (0..threads).map(|_| reserved(directory, share)).collect::<io::Result<Vec<File>>>()?;
     let began = Instant::now();
@@ -162,12 +162,12 @@ pub(in crate::cli) fn sync(directory: &Path, bounds: Bounds, threads: u16) -> io
     })?;
     let time = began.elapsed();
     each.sort_unstable();
-    Ok(Syncs { each, time })
+    Ok(SyncLatencies { each, time })
 }
 
 /// Creates an unnamed file with preallocated space, like a log segment.
 fn reserved(directory: &Path, bytes: u64) -> io::Result<File> {
-    let file = nameless(directory)?;
+    let file = create_unnamed_file(directory)?;
     match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
         Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => file.sync_all().map(|()| file),
         Err(error) => Err(error.into()),

@@ -33,7 +33,7 @@ impl Process {
     }
 
     /// Returns the working directories of the brokers that were started with this configuration file.
-    pub(super) fn homes_with(config: &Path) -> Vec<PathBuf> {
+    pub(super) fn working_dirs_for_config(config: &Path) -> Vec<PathBuf> {
         let Ok(config) = fs::canonicalize(config) else { return Vec::new() };
         let home = |process: Self| {
             let home = fs::read_link(process.file("cwd")).ok()?;

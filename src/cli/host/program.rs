@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The maximum number of stderr bytes kept for the error message.
-const COMPLAINT_BYTES_MAX: usize = 400;
+const STDERR_BYTES_MAX: usize = 400;
 
 /// Runs a program and returns the last `bytes_max` bytes of its stdout. Returns a human-readable error if the program fails, times out or prints nothing.
 pub(in crate::cli) fn output(
@@ -25,7 +25,7 @@ pub(in crate::cli) fn output(
     })?;
 
     let until = Instant::now() + patience;
-    let pipes = [tail(child.stdout.take(), bytes_max), tail(child.stderr.take(), COMPLAINT_BYTES_MAX)];
+    let pipes = [tail(child.stdout.take(), bytes_max), tail(child.stderr.take(), STDERR_BYTES_MAX)];
     let [Ok(printed), Ok(complaint)] = pipes.map(|it| it.recv_timeout(until.saturating_duration_since(Instant::now())))
     else {
         // Ignore errors: the program may have just exited.

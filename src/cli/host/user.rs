@@ -20,7 +20,7 @@ pub(in crate::cli) struct User {
 
 impl User {
     /// A user that owns nothing and is in no group.
-    pub(in crate::cli) const STRANGER: Self = Self { id: u32::MAX, groups: Some(Vec::new()) };
+    pub(in crate::cli) const NOBODY: Self = Self { id: u32::MAX, groups: Some(Vec::new()) };
 
     /// Returns the user with this uid. The groups are known only if `/etc/passwd` lists the user.
     pub(in crate::cli) fn of(id: u32) -> Self {
@@ -37,7 +37,7 @@ impl User {
     }
 
     /// Returns the user that is running this command.
-    pub(in crate::cli) fn this() -> Self {
+    pub(in crate::cli) fn current() -> Self {
         let others = rustix::process::getgroups().ok();
         let groups =
             others.map(|others| others.into_iter().chain([rustix::process::getegid()]).map(Gid::as_raw).collect());
@@ -78,7 +78,7 @@ impl User {
             _ if self.is_root() => true,
             _ if file.uid() == self.id => owner,
             Some(groups) if groups.contains(&file.gid()) => group,
-            Some(_) if *self == Self::STRANGER || !has_list() => others,
+            Some(_) if *self == Self::NOBODY || !has_list() => others,
             _ => group || others,
         })
     }

@@ -38,7 +38,7 @@ impl Profile {
 
     fn parse(bytes: &[u8], directory: &Path) -> Result<Self, String> {
         let text = lenient::decode(bytes).map_err(|error| format!("line {} is not UTF-8", error.line))?;
-        let keys = Keys { all: properties(&text), directory };
+        let keys = ProfileProperties { all: properties(&text), directory };
         if !keys
             .all
             .keys()
@@ -76,12 +76,12 @@ impl Profile {
     }
 }
 
-struct Keys<'a> {
+struct ProfileProperties<'a> {
     all: BTreeMap<String, String>,
     directory: &'a Path,
 }
 
-impl Keys<'_> {
+impl ProfileProperties<'_> {
     /// Returns the value of a librdkafka key. librdkafka treats backslashes literally.
     fn plain(&self, key: &str) -> Option<String> {
         self.all.get(key).filter(|value| !value.is_empty()).cloned()

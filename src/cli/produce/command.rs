@@ -12,17 +12,17 @@ use super::input::{self, Input};
 use super::lines::Lines;
 use super::partitioner::Partitioner;
 use super::sender::Sender;
-use super::shape::Shape;
-use super::text::Text;
-use super::times::Times;
+use super::shape::InputFormat;
+use super::text::LineNormalizer;
+use super::times::TimestampWarnings;
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::{self, Connect, Failure, Format, print_json, print_table, seconds, setting};
 use crate::cli::escape::unescape;
 use crate::cli::exit::Exit;
 use crate::cli::host::now_ms;
 use crate::cli::progress::Progress;
-use crate::cli::record_json::Given;
-use crate::cli::stop::Stop;
+use crate::cli::record_json::ParsedRecord;
+use crate::cli::stop::StopSignals;
 use crate::cli::value;
 use crate::config::lenient;
 use crate::protocol::compression::Compression;
@@ -95,7 +95,7 @@ pub struct Args {
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
-    shape: Shape,
+    shape: InputFormat,
 }
 
 /// Runs `ottla produce`.
@@ -118,7 +118,7 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
     let highest = if args.shape.is_structured() { input.check(&args.shape)? } else { None };
     let topic = client.topic(&args.topic, true).await?;
     let has_times = args.shape.json && !args.shape.new_timestamps;
-    let times = if has_times { Times::of(&mut client, &args.topic).await } else { Times::default() };
+    let times = if has_times { TimestampWarnings::of(&mut client, &args.topic).await } else { TimestampWarnings::default() };
     let partitioner = Partitioner::new(&topic, args.partition)?;
     highest.map_or(Ok(()), |partition| partitioner.check(&args.topic, partition))?;
 
@@ -130,10 +130,10 @@ pub(super) async fn produce(args: &Args) -> Result<(), Failure> {
         sender.become_idempotent().await?;
     }
 
-    let keys = separator.map(|separator| Keys { separator, records: 0, with_key: 0 });
+    let keys = separator.map(|separator| KeySplitter { separator, records: 0, with_key: 0 });
     let header =
         |(name, value): &(String, String)| Header { key: name.clone().into(), value: Some(value.clone().into()) };
-    let mut load = Load {
+    let mut load = RecordLoader {
         args,
         keys,
         key: args.key.clone().map(Bytes::from),
@@ -162,13 +162,13 @@ async fn batch_limit(client: &mut Client, topic: &str) -> usize {
 }
 
 /// Splits lines at `--key-separator`, and counts the lines that have a key.
-struct Keys {
+struct KeySplitter {
     separator: Vec<u8>,
     pub(super) records: u64,
     with_key: u64,
 }
 
-impl Keys {
+impl KeySplitter {
     fn split<'a>(&mut self, line: &'a [u8]) -> (Option<&'a [u8]>, &'a [u8]) {
         let (key, value) = split(line, &self.separator);
         self.records += 1;
@@ -177,7 +177,7 @@ impl Keys {
     }
 
     /// Returns an error if no line contained the separator, so that the user notices the missing keys immediately.
-    fn missed(&self, written: i64) -> Option<Failure> {
+    fn missing_separator_error(&self, written: i64) -> Option<Failure> {
         let without = self.records > 0 && self.with_key == 0;
         let written = if written > 0 { "all records were written without a key" } else { "nothing was written" };
         let separator = self.separator.escape_ascii();
@@ -187,30 +187,30 @@ impl Keys {
 }
 
 /// Converts the input into records and sends them in batches.
-struct Load<'a> {
+struct RecordLoader<'a> {
     args: &'a Args,
-    keys: Option<Keys>,
+    keys: Option<KeySplitter>,
     /// The key that `--key` sets for every record.
     key: Option<Bytes>,
     headers: Vec<Header>,
-    times: Times,
+    times: TimestampWarnings,
     partitioner: Partitioner,
     batcher: Batcher,
     progress: Progress,
 }
 
-impl Load<'_> {
+impl RecordLoader<'_> {
     /// Writes all input in one transaction. If the transaction does not commit, prints its outcome to stderr.
     async fn transact(&mut self) -> Result<(), Failure> {
-        let mut stop = Stop::new()?;
+        let mut stop = StopSignals::new()?;
         let mut outcome = tokio::select! {
             biased;
-            () = stop.asked() => Err(Failure::Stopped),
+            () = stop.requested() => Err(Failure::Stopped),
             written = self.read_all() => written,
         };
         self.progress.erase();
         // Ctrl-C also stops the upstream program in a pipeline, so EOF may arrive just before the signal. Wait briefly for the signal.
-        if outcome.is_ok() && timeout(LINGER, stop.asked()).await.is_ok() {
+        if outcome.is_ok() && timeout(LINGER, stop.requested()).await.is_ok() {
             outcome = Err(Failure::Stopped);
         }
 
@@ -256,7 +256,7 @@ impl Load<'_> {
             });
             let (line, given) = match checked {
                 Ok(read) => read,
-                Err(failure) => return self.give_up(failure).await,
+                Err(failure) => return self.flush_and_fail(failure).await,
             };
             if let Some(warning) = given.timestamp.and_then(|time| self.times.warning(line, time, now_ms())) {
                 self.progress.note(&warning);
@@ -267,7 +267,7 @@ impl Load<'_> {
     }
 
     /// Flushes the records that precede an input error, so that the user knows where to resume, and returns the error.
-    async fn give_up(&mut self, failure: Failure) -> Result<(), Failure> {
+    async fn flush_and_fail(&mut self, failure: Failure) -> Result<(), Failure> {
         if self.args.transactional_id.is_none() {
             self.flush().await?;
             let written = self.batcher.sender.records();
@@ -279,7 +279,7 @@ impl Load<'_> {
     async fn read_lines(&mut self) -> Result<(), Failure> {
         let mut input = input::chunks();
         let mut lines = Lines::default();
-        let mut text = (!self.args.raw).then(Text::default);
+        let mut text = (!self.args.raw).then(LineNormalizer::default);
         let mut content = |line: Bytes, is_ended| match &mut text {
             Some(text) => text.line(line, is_ended),
             None => Ok(line),
@@ -297,7 +297,7 @@ impl Load<'_> {
 
         // A missing separator aborts the transaction, so none of its records count as written.
         let written = if self.args.transactional_id.is_some() { 0 } else { self.batcher.sender.records() };
-        let missed = self.keys.as_ref().and_then(|keys| keys.missed(written));
+        let missed = self.keys.as_ref().and_then(|keys| keys.missing_separator_error(written));
         if missed.is_none() || written > 0 {
             self.flush().await?;
         }
@@ -308,11 +308,11 @@ impl Load<'_> {
         let (key, value) = self.keys.as_mut().map_or((None, &line[..]), |keys| keys.split(line));
         let value = Some(value).filter(|value| !(self.args.tombstone && value.is_empty()));
         let [key, value] = [key, value].map(|part| part.map(|part| line.slice_ref(part)));
-        self.add(Given { key, value, ..Given::default() }).await
+        self.add(ParsedRecord { key, value, ..ParsedRecord::default() }).await
     }
 
-    async fn add(&mut self, given: Given) -> Result<(), Failure> {
-        let Given { partition, timestamp, key, value, mut headers, .. } = given;
+    async fn add(&mut self, given: ParsedRecord) -> Result<(), Failure> {
+        let ParsedRecord { partition, timestamp, key, value, mut headers, .. } = given;
         headers.extend_from_slice(&self.headers);
         let (timestamp, key) = (timestamp.unwrap_or_else(now_ms), key.or_else(|| self.key.clone()));
         let record = Record { offset: 0, timestamp, key, value, headers };
@@ -330,7 +330,7 @@ impl Load<'_> {
         if self.batcher.is_empty() {
             return Ok(());
         }
-        self.partitioner.turn();
+        self.partitioner.advance();
         self.batcher.flush().await.map_err(|mut error| {
             if let ClientError::Refused { code: ErrorCode::MESSAGE_TOO_LARGE, message, .. } = &mut error {
                 message

@@ -5,7 +5,7 @@
 use std::io::Read;
 
 use super::lines::LINE_MAX_BYTES;
-use crate::cli::decoded::{Decoded, without_end};
+use crate::cli::decoded::{DecodingReader, strip_line_ending};
 
 /// The maximum number of cells per row, far above spreadsheet and database limits. It bounds memory use, because even empty cells take memory.
 const CELLS_MAX: usize = 100_000;
@@ -29,7 +29,7 @@ enum State {
 }
 
 pub(super) struct Rows<R> {
-    text: Decoded<R>,
+    text: DecodingReader<R>,
     /// Whether to trim the spaces around a cell, outside its quotes.
     trims: bool,
     /// The lines of the next row that have been read so far.
@@ -39,14 +39,14 @@ pub(super) struct Rows<R> {
 }
 
 impl<R: Read> Rows<R> {
-    pub(super) fn new(text: Decoded<R>, trims: bool) -> Self {
+    pub(super) fn new(text: DecodingReader<R>, trims: bool) -> Self {
         Self { text, trims, lines: Vec::new(), line: 0 }
     }
 
     /// Consumes one line without parsing it. Returns the line, or `None` at the end of the input.
     pub(super) fn skip_line(&mut self) -> Result<Option<Vec<u8>>, String> {
         let is_there = !self.lines.is_empty() || self.text.read_line(&mut self.lines, LINE_MAX_BYTES)?;
-        Ok(is_there.then(|| without_end(&std::mem::take(&mut self.lines)).to_vec()))
+        Ok(is_there.then(|| strip_line_ending(&std::mem::take(&mut self.lines)).to_vec()))
     }
 
     /// Returns the next non-blank line without consuming it.
@@ -62,7 +62,7 @@ impl<R: Read> Rows<R> {
                 self.lines.drain(..BYTE_ORDER_MARK.len());
             }
         }
-        Ok(Some(without_end(&self.lines)))
+        Ok(Some(strip_line_ending(&self.lines)))
     }
 
     /// Parses the next row. Any byte in `separators` ends a cell.
@@ -78,7 +78,7 @@ impl<R: Read> Rows<R> {
             match (state, byte) {
                 (State::Quoted(opened), None) => {
                     (at, line) = (at - 1, self.text.line());
-                    self.read_on(opened)?;
+                    self.read_continuation_line(opened)?;
                 }
                 (State::Quoted(_), Some(b'"')) if self.lines.get(at) == Some(&b'"') => {
                     cell.push(b'"');
@@ -113,7 +113,7 @@ impl<R: Read> Rows<R> {
     }
 
     /// Reads the next line of a quoted cell.
-    fn read_on(&mut self, opened: u64) -> Result<(), String> {
+    fn read_continuation_line(&mut self, opened: u64) -> Result<(), String> {
         match self.text.read_line(&mut self.lines, LINE_MAX_BYTES) {
             Ok(true) => Ok(()),
             Ok(false) => Err(format!("line {opened}: a quote is opened and never closed")),

@@ -6,13 +6,13 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::csv_rows::{Row, Rows};
-use super::shape::Shape;
-use crate::cli::decoded::Decoded;
-use crate::cli::record_json::Given;
+use super::shape::InputFormat;
+use crate::cli::decoded::DecodingReader;
+use crate::cli::record_json::ParsedRecord;
 use crate::cli::value::shown;
 
 /// The separators that are detected automatically.
-const USUAL: &[u8] = b",;\t|";
+const COMMON_SEPARATORS: &[u8] = b",;\t|";
 const NO_HEADER: &str = "use --skip-lines to skip a title, or --columns to name the columns";
 
 pub(super) struct Table<R> {
@@ -30,7 +30,7 @@ pub(super) struct Table<R> {
 }
 
 /// Skips the lines given by `--skip-lines` and Excel's `sep=` line. Returns the separator that the `sep=` line declares.
-fn skip_head<R: Read>(rows: &mut Rows<R>, shape: &Shape) -> Result<Option<u8>, String> {
+fn skip_head<R: Read>(rows: &mut Rows<R>, shape: &InputFormat) -> Result<Option<u8>, String> {
     let (mut last, mut is_in_quotes) = (Vec::new(), false);
     for _ in 0..shape.skip_lines.unwrap_or(0) {
         let Some(line) = rows.skip_line()? else { break };
@@ -55,10 +55,10 @@ fn skip_head<R: Read>(rows: &mut Rows<R>, shape: &Shape) -> Result<Option<u8>, S
 
 impl<R: Read> Table<R> {
     /// Reads the input up to and including the header. Returns `None` if the input has no rows.
-    pub(super) fn open(text: Decoded<R>, shape: &Shape) -> Result<Option<Self>, String> {
+    pub(super) fn open(text: DecodingReader<R>, shape: &InputFormat) -> Result<Option<Self>, String> {
         let mut rows = Rows::new(text, shape.trim);
         let declared = skip_head(&mut rows, shape)?;
-        let mut separators = shape.separator.or(declared).map_or_else(|| USUAL.to_vec(), |one| vec![one]);
+        let mut separators = shape.separator.or(declared).map_or_else(|| COMMON_SEPARATORS.to_vec(), |one| vec![one]);
         let first = loop {
             match rows.next(&separators)? {
                 Some(row) if is_empty(&row) => {}
@@ -123,7 +123,7 @@ impl<R: Read> Table<R> {
     }
 
     /// Returns the line number and the record of the next row.
-    pub(super) fn next(&mut self) -> Result<Option<(u64, Given)>, String> {
+    pub(super) fn next(&mut self) -> Result<Option<(u64, ParsedRecord)>, String> {
         let row = loop {
             let row = match self.waiting.take() {
                 None => self.rows.next(&self.separators)?,
@@ -147,7 +147,7 @@ impl<R: Read> Table<R> {
         }
         object.push(b'}');
         let key = self.key.map(|at| row.cells[at].clone()).filter(|key| !key.is_empty()).map(Bytes::from);
-        Ok(Some((row.line, Given { key, value: Some(object.into()), ..Given::default() })))
+        Ok(Some((row.line, ParsedRecord { key, value: Some(object.into()), ..ParsedRecord::default() })))
     }
 
     fn check(&self, row: &Row) -> Result<(), String> {

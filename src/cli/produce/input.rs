@@ -7,12 +7,12 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::shape::Shape;
+use super::shape::InputFormat;
 use super::structured;
 use crate::cli::connect::Failure;
 use crate::cli::input_file::{InputFile, stdin};
 use crate::cli::progress::Progress;
-use crate::cli::record_json::Given;
+use crate::cli::record_json::ParsedRecord;
 
 /// The number of bytes read from standard input at a time.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -40,7 +40,7 @@ impl Input {
     }
 
     /// Validates the whole input before any record is written, and returns the highest partition that a record specifies. Does nothing for a pipe, which cannot be read twice.
-    pub(super) fn check(&self, shape: &Shape) -> Result<Option<i32>, Failure> {
+    pub(super) fn check(&self, shape: &InputFormat) -> Result<Option<i32>, Failure> {
         let Some(file) = &self.file else { return Ok(None) };
         let mut highest = None;
         let input = self.progress("checking").reading(file.rewound().map_err(unreadable)?);
@@ -80,11 +80,11 @@ pub(super) fn chunks() -> mpsc::Receiver<Result<Bytes, Failure>> {
 }
 
 /// Returns a channel that streams the records parsed from JSON or CSV input, each with its line number.
-pub(super) fn records(shape: Shape, progress: Progress) -> mpsc::Receiver<Result<(u64, Given), Failure>> {
+pub(super) fn records(shape: InputFormat, progress: Progress) -> mpsc::Receiver<Result<(u64, ParsedRecord), Failure>> {
     let (sender, receiver) = mpsc::channel(RECORDS_WAITING);
     let runtime = Handle::current();
     std::thread::spawn(move || {
-        let send = |line, record: Given| {
+        let send = |line, record: ParsedRecord| {
             if bytes_of(&record) > CHUNK_BYTES {
                 drop(runtime.block_on(sender.reserve_many(RECORDS_WAITING)));
             }
@@ -99,14 +99,14 @@ pub(super) fn records(shape: Shape, progress: Progress) -> mpsc::Receiver<Result
     receiver
 }
 
-fn bytes_of(record: &Given) -> usize {
+fn bytes_of(record: &ParsedRecord) -> usize {
     let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter().map(|header| size_of_val(header) + header.key.len() + of(&header.value));
     of(&record.key) + of(&record.value) + headers.sum::<usize>()
 }
 
 /// Prints the key and value of each record, for `--dry-run`. `key` is the default for records without a key.
-pub(super) fn preview(shape: &Shape, key: Option<&str>) -> Result<(), Failure> {
+pub(super) fn preview(shape: &InputFormat, key: Option<&str>) -> Result<(), Failure> {
     let mut out = BufWriter::new(io::stdout().lock());
     let notes = structured::read(io::stdin().lock(), shape, |_, record| {
         let [own, value] = [&record.key, &record.value].map(|bytes| bytes.as_deref().map(String::from_utf8_lossy));

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::lines::LINE_MAX_BYTES;
-use crate::cli::decoded::Decoded;
+use crate::cli::decoded::DecodingReader;
 use crate::cli::record_json::problem;
 use crate::cli::value::shown;
 use crate::config::lenient;
@@ -19,12 +19,12 @@ enum State {
 }
 
 pub(super) struct JsonValues<R> {
-    text: Decoded<R>,
+    text: DecodingReader<R>,
     state: State,
 }
 
 impl<R: Read> JsonValues<R> {
-    pub(super) fn new(text: Decoded<R>) -> Self {
+    pub(super) fn new(text: DecodingReader<R>) -> Self {
         Self { text, state: State::Start }
     }
 
@@ -84,9 +84,9 @@ impl<R: Read> JsonValues<R> {
     /// Reads an object, an array or a string. The parser does not read past the value, and stops at the first invalid byte.
     fn enclosed(&mut self) -> Result<Vec<u8>, String> {
         let line = self.text.line();
-        let mut copying = Copying { text: &mut self.text, copy: Vec::new(), line, last: (line, 0) };
+        let mut copying = CopyingReader { text: &mut self.text, copy: Vec::new(), line, last: (line, 0) };
         let parsed = IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut copying));
-        let Copying { mut copy, last: (last_line, column), .. } = copying;
+        let CopyingReader { mut copy, last: (last_line, column), .. } = copying;
         let error = match parsed {
             Ok(_) => return Ok(copy),
             Err(error) if error.is_io() => return Err(io::Error::from(error).to_string()),
@@ -138,8 +138,8 @@ impl<R: Read> JsonValues<R> {
 }
 
 /// A reader that feeds the parser one byte at a time and keeps a copy of the bytes.
-struct Copying<'a, R> {
-    text: &'a mut Decoded<R>,
+struct CopyingReader<'a, R> {
+    text: &'a mut DecodingReader<R>,
     copy: Vec<u8>,
     /// The line number at which the value starts.
     line: u64,
@@ -147,7 +147,7 @@ struct Copying<'a, R> {
     last: (u64, u64),
 }
 
-impl<R: Read> Read for Copying<'_, R> {
+impl<R: Read> Read for CopyingReader<'_, R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let (Some(byte), Some(place)) = (self.text.peek().map_err(io::Error::other)?, out.first_mut()) else {
             return Ok(0);

@@ -38,7 +38,7 @@ impl Partitioner {
     }
 
     /// Advances to the next partition for records without a key.
-    pub(in crate::cli) fn turn(&mut self) {
+    pub(in crate::cli) fn advance(&mut self) {
         self.next = (self.next + 1) % self.count.max(1);
     }
 }
@@ -90,7 +90,7 @@ mod tests {
         let turns: Vec<_> = (0..4)
             .map(|_| {
                 let partition = partitioner.partition(None);
-                partitioner.turn();
+                partitioner.advance();
                 partition
             })
             .collect();

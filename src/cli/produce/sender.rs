@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::cli::client::{Client, ClientError, RETRY_PAUSE, Transactor, group_by_leader};
+use crate::cli::client::{Client, ClientError, RETRY_PAUSE, TransactionManager, group_by_leader};
 use crate::protocol::batch::{Attributes, advance_sequence};
 use crate::protocol::compression::Compression;
 use crate::protocol::error_code::ErrorCode;
@@ -36,7 +36,7 @@ impl Batch {
 
 /// The count and offset range of the records acknowledged for one partition.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::cli) struct Written {
+pub(in crate::cli) struct AckedRecords {
     pub(super) records: i64,
     /// The offset of the first record, or `None` if the broker did not report it, as with `acks=0`.
     pub(in crate::cli) first_offset: Option<i64>,
@@ -44,7 +44,7 @@ pub(in crate::cli) struct Written {
 }
 
 #[derive(Clone, Debug)]
-struct Ready {
+struct EncodedBatch {
     bytes: Bytes,
     records: i64,
 }
@@ -56,9 +56,9 @@ pub(in crate::cli) struct Sender {
     name: String,
     acks: i16,
     producer: Option<(i64, i16)>,
-    transactor: Option<Transactor>,
+    transactor: Option<TransactionManager>,
     sequences: BTreeMap<i32, i32>,
-    written: BTreeMap<i32, Written>,
+    written: BTreeMap<i32, AckedRecords>,
 }
 
 impl Sender {
@@ -82,7 +82,7 @@ impl Sender {
         };
         let until = Instant::now() + self.client.timeout();
         loop {
-            let response = self.client.ask(&request).await?;
+            let response = self.client.call_any(&request).await?;
             if !response.error_code.is_error() {
                 self.producer = Some((response.producer_id, response.producer_epoch));
                 return Ok(());
@@ -101,7 +101,7 @@ impl Sender {
         timeout: Duration,
         may_use_v2: bool,
     ) -> Result<(), ClientError> {
-        let transactor = Transactor::start(&mut self.client, id, timeout, may_use_v2).await?;
+        let transactor = TransactionManager::start(&mut self.client, id, timeout, may_use_v2).await?;
         (self.producer, self.transactor) = (Some(transactor.producer()), Some(transactor));
         Ok(())
     }
@@ -144,7 +144,7 @@ impl Sender {
     }
 
     /// Returns the acknowledged record count and offsets of each partition.
-    pub(in crate::cli) fn written(&self) -> &BTreeMap<i32, Written> {
+    pub(in crate::cli) fn written(&self) -> &BTreeMap<i32, AckedRecords> {
         &self.written
     }
 
@@ -162,7 +162,7 @@ impl Sender {
             let records = builder.count();
             let sequence = self.sequences.entry(partition).or_insert(0);
             *sequence = advance_sequence(*sequence, records);
-            left.insert(partition, Ready { bytes: builder.build(), records: records.into() });
+            left.insert(partition, EncodedBatch { bytes: builder.build(), records: records.into() });
         }
 
         let until = Instant::now() + self.client.timeout();
@@ -180,7 +180,7 @@ impl Sender {
     }
 
     /// Sends the batches in `left` to their leaders and removes the acknowledged ones. Returns `Ok(Some(_))` for a retriable error.
-    async fn send_once(&mut self, left: &mut BTreeMap<i32, Ready>) -> Result<Option<ClientError>, ClientError> {
+    async fn send_once(&mut self, left: &mut BTreeMap<i32, EncodedBatch>) -> Result<Option<ClientError>, ClientError> {
         let partitions: Vec<i32> = left.keys().copied().collect();
         let mut errors = Vec::new();
         let mut asked = Vec::new();
@@ -195,7 +195,7 @@ impl Sender {
         // Read every response, even after an error, so that the user learns which records the other partitions accepted.
         for (leader, partitions) in asked {
             if self.acks == 0 {
-                partitions.iter().for_each(|partition| self.note(*partition, None, left));
+                partitions.iter().for_each(|partition| self.record_ack(*partition, None, left));
                 continue;
             }
             let timeout = self.client.timeout();
@@ -216,7 +216,7 @@ impl Sender {
         lasting.into_iter().next().map_or(Ok(passing.pop()), Err)
     }
 
-    fn request(&self, partitions: &[i32], left: &BTreeMap<i32, Ready>) -> ProduceRequest {
+    fn request(&self, partitions: &[i32], left: &BTreeMap<i32, EncodedBatch>) -> ProduceRequest {
         let data = |index: &i32| PartitionProduceData {
             index: *index,
             records: Some(Records::from(left[index].bytes.clone())),
@@ -242,7 +242,7 @@ impl Sender {
         &mut self,
         leader: i32,
         response: &PartitionProduceResponse,
-        left: &mut BTreeMap<i32, Ready>,
+        left: &mut BTreeMap<i32, EncodedBatch>,
     ) -> Result<(), ClientError> {
         // The leader already has the batch from an earlier attempt, but does not report its offset.
         let duplicate = response.error_code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER;
@@ -252,11 +252,11 @@ impl Sender {
             return Err(connection.refused(&what, response.error_code, response.error_message.as_deref()));
         }
         let offset = Some(response.base_offset).filter(|offset| *offset >= 0 && !duplicate);
-        self.note(response.index, offset, left);
+        self.record_ack(response.index, offset, left);
         Ok(())
     }
 
-    fn note(&mut self, partition: i32, base_offset: Option<i64>, left: &mut BTreeMap<i32, Ready>) {
+    fn record_ack(&mut self, partition: i32, base_offset: Option<i64>, left: &mut BTreeMap<i32, EncodedBatch>) {
         let Some(ready) = left.remove(&partition) else { return };
         let written = self.written.entry(partition).or_default();
         written.records += ready.records;

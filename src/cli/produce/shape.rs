@@ -11,7 +11,7 @@ use crate::config::lenient;
 #[command(next_help_heading = "JSON and CSV")]
 #[command(group(clap::ArgGroup::new("form").args(["json", "json_values", "csv"])
     .conflicts_with_all(["key_separator", "tombstone", "raw"])))]
-pub(super) struct Shape {
+pub(super) struct InputFormat {
     /// Read records in the format of `ottla consume --format json`, as a sequence or an array.
     #[arg(long, conflicts_with = "key")]
     pub(super) json: bool,
@@ -50,7 +50,7 @@ pub(super) struct Shape {
     pub(super) dry_run: bool,
 }
 
-impl Shape {
+impl InputFormat {
     /// Returns whether the input is JSON or CSV rather than plain lines.
     pub(super) fn is_structured(&self) -> bool {
         self.json || self.json_values || self.csv

@@ -5,10 +5,10 @@ use std::io::Read;
 use super::csv_table::Table;
 use super::json_key;
 use super::json_values::{JsonValues, compact};
-use super::shape::Shape;
+use super::shape::InputFormat;
 use crate::cli::connect::Failure;
-use crate::cli::decoded::Decoded;
-use crate::cli::record_json::{self, Given};
+use crate::cli::decoded::DecodingReader;
+use crate::cli::record_json::{self, ParsedRecord};
 
 const ENCODING: &str = "specify the input's encoding, like --encoding windows-1252 or --encoding utf-16le";
 const OWN_JSON: &str = "--json expects the output of `ottla consume --format json`; use --json-values for any other JSON";
@@ -16,12 +16,12 @@ const OWN_JSON: &str = "--json expects the output of `ottla consume --format jso
 /// Calls `take` with each record and its line number, stopping at the first error. Returns warnings about the input.
 pub(super) fn read(
     input: impl Read,
-    shape: &Shape,
-    mut take: impl FnMut(u64, Given) -> Result<(), Failure>,
+    shape: &InputFormat,
+    mut take: impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
-    let text = Decoded::new(input, shape.encoding, ENCODING);
+    let text = DecodingReader::new(input, shape.encoding, ENCODING);
     let (mut records, mut without_key) = (0_u64, 0_u64);
-    let mut count = |line, record: Given| {
+    let mut count = |line, record: ParsedRecord| {
         records += 1;
         without_key += u64::from(record.key.is_none());
         take(line, record)
@@ -37,41 +37,41 @@ pub(super) fn read(
     Ok(notes)
 }
 
-fn wrong(problem: String) -> Failure {
+fn input_error(problem: String) -> Failure {
     Failure::Data { what: "standard input".to_owned(), problem }
 }
 
 fn csv(
-    text: Decoded<impl Read>,
-    shape: &Shape,
-    take: &mut impl FnMut(u64, Given) -> Result<(), Failure>,
+    text: DecodingReader<impl Read>,
+    shape: &InputFormat,
+    take: &mut impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
-    let Some(mut table) = Table::open(text, shape).map_err(wrong)? else { return Ok(Vec::new()) };
-    while let Some((line, record)) = table.next().map_err(wrong)? {
+    let Some(mut table) = Table::open(text, shape).map_err(input_error)? else { return Ok(Vec::new()) };
+    while let Some((line, record)) = table.next().map_err(input_error)? {
         take(line, record)?;
     }
     Ok(table.take_notes())
 }
 
 fn json(
-    text: Decoded<impl Read>,
-    shape: &Shape,
-    take: &mut impl FnMut(u64, Given) -> Result<(), Failure>,
+    text: DecodingReader<impl Read>,
+    shape: &InputFormat,
+    take: &mut impl FnMut(u64, ParsedRecord) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
     let mut values = JsonValues::new(text);
     let (mut number, mut note) = (0_u64, None);
-    while let Some((line, json)) = values.next().map_err(wrong)? {
+    while let Some((line, json)) = values.next().map_err(input_error)? {
         number += 1;
-        let record = if shape.json { consumed(&json, shape) } else { own(json, shape) };
+        let record = if shape.json { parse_consumed_record(&json, shape) } else { parse_json_value(json, shape) };
         let element = || if values.is_array() { format!(", element {number}") } else { String::new() };
-        let record = record.map_err(|problem| wrong(format!("line {line}{}: {problem}", element())))?;
-        note = if number == 1 && shape.json_values && !values.is_array() { likely_meant(&record) } else { None };
+        let record = record.map_err(|problem| input_error(format!("line {line}{}: {problem}", element())))?;
+        note = if number == 1 && shape.json_values && !values.is_array() { wrapped_array_hint(&record) } else { None };
         take(line, record)?;
     }
     Ok(note.map(str::to_owned).into_iter().collect())
 }
 
-fn consumed(json: &[u8], shape: &Shape) -> Result<Given, String> {
+fn parse_consumed_record(json: &[u8], shape: &InputFormat) -> Result<ParsedRecord, String> {
     let mut record = record_json::parse(json).map_err(|problem| format!("{problem}; {OWN_JSON}"))?;
     if shape.keep_partitions && record.partition.is_none() {
         return Err("`partition` is missing, which --keep-partitions needs".to_owned());
@@ -81,14 +81,14 @@ fn consumed(json: &[u8], shape: &Shape) -> Result<Given, String> {
     Ok(record)
 }
 
-fn own(mut json: Vec<u8>, shape: &Shape) -> Result<Given, String> {
+fn parse_json_value(mut json: Vec<u8>, shape: &InputFormat) -> Result<ParsedRecord, String> {
     compact(&mut json);
     let key = shape.key_field.as_ref().map(|field| json_key::key(&json, field)).transpose()?.flatten();
-    Ok(Given { key, value: Some(json.into()), ..Given::default() })
+    Ok(ParsedRecord { key, value: Some(json.into()), ..ParsedRecord::default() })
 }
 
 /// Returns a hint if the input is a single object that wraps an array of objects, as web APIs often return.
-fn likely_meant(only: &Given) -> Option<&'static str> {
+fn wrapped_array_hint(only: &ParsedRecord) -> Option<&'static str> {
     let has_list = only.value.as_deref().unwrap_or_default().windows(4).any(|four| four == b"\":[{");
     has_list.then_some("the input is a single object, so it becomes one record: use `jq .NAME` to extract an array from it")
 }

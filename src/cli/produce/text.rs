@@ -9,12 +9,12 @@ const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 /// Normalizes text input line by line. The first line determines the line ending of the whole input.
 #[derive(Debug, Default)]
-pub(super) struct Text {
+pub(super) struct LineNormalizer {
     has_begun: bool,
     has_cr: bool,
 }
 
-impl Text {
+impl LineNormalizer {
     /// Returns the content of a line. `is_ended` indicates that a line feed followed the line.
     pub(super) fn line(&mut self, mut line: Bytes, is_ended: bool) -> Result<Bytes, Failure> {
         if !std::mem::replace(&mut self.has_begun, true) {
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     fn lines(given: &[&'static [u8]]) -> Result<Vec<Bytes>, Failure> {
-        let mut text = Text::default();
+        let mut text = LineNormalizer::default();
         given.iter().map(|line| text.line(Bytes::from_static(line), true)).collect()
     }
 
@@ -56,7 +56,7 @@ mod tests {
     fn marks_are_no_content_and_a_cr_is_only_if_the_first_line_has_one() {
         assert_eq!(lines(&[b"\xef\xbb\xbfa\r", b"b\r", b"c", b"\r\r"]).unwrap(), ["a", "b", "c", "\r"]);
         assert_eq!(lines(&[b"a", b"b\r", b"\xef\xbb\xbfc"]).unwrap(), ["a", "b\r", "\u{feff}c"]);
-        assert_eq!(Text::default().line(Bytes::from_static(b"a\r"), false).unwrap(), "a\r");
+        assert_eq!(LineNormalizer::default().line(Bytes::from_static(b"a\r"), false).unwrap(), "a\r");
     }
 
     #[test]

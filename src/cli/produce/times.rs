@@ -4,12 +4,12 @@ use crate::cli::client::Client;
 
 /// The topic's timestamp and retention settings. Each field is cleared after its warning, so that the warning is printed once.
 #[derive(Debug, Default)]
-pub(super) struct Times {
+pub(super) struct TimestampWarnings {
     has_append_time: bool,
     retention_ms: Option<i64>,
 }
 
-impl Times {
+impl TimestampWarnings {
     /// Reads the topic's settings. A client that is not authorized to read configs gets no warnings.
     pub(super) async fn of(client: &mut Client, topic: &str) -> Self {
         let configs = client.topic_configs(None, topic).await.unwrap_or_default();

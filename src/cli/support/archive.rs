@@ -33,11 +33,11 @@ impl Archive {
     fn add(&mut self, name: &str, about: &str, content: Result<String, String>) {
         match content {
             Ok(content) => self.files.push(Part { name: name.to_owned(), about: about.to_owned(), content }),
-            Err(why) => self.lacks(name, &why),
+            Err(why) => self.record_missing(name, &why),
         }
     }
 
-    pub(super) fn lacks(&mut self, name: &str, why: &str) {
+    pub(super) fn record_missing(&mut self, name: &str, why: &str) {
         self.missing.push((name.to_owned(), shown(&self.redactor.text(why))));
     }
 
@@ -52,7 +52,7 @@ impl Archive {
     pub(super) fn json(&mut self, name: &str, about: &str, mut json: Result<Value, String>) {
         if let Ok(json) = &mut json {
             if let Some(why) = first_error(json) {
-                self.lacks(&format!("part of {name}"), why);
+                self.record_missing(&format!("part of {name}"), why);
             }
             self.redactor.json(json);
         }

@@ -6,13 +6,13 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::archive::Archive;
-use super::configuration::{Configuration, place_of};
+use super::configuration::{Configuration, describe_location};
 use super::redact::Redactor;
 use super::{listing, logs, scrape, states, system};
 use crate::cli::client::Client;
 use crate::cli::connect::{Connect, Failure, print_text};
 use crate::cli::doctor::{self, Check, examine};
-use crate::cli::host::{LocalBroker, NoContact, Which, contact, now_ms};
+use crate::cli::host::{LocalBroker, NoContact, BrokerSelector, contact, now_ms};
 use crate::cli::value;
 use crate::ids::Timestamp;
 use crate::security::audit::rfc_3339;
@@ -33,7 +33,7 @@ Exit codes: 0 written, even if parts are missing; 1 the bundle could not be writ
 )]
 pub struct Args {
     #[command(flatten)]
-    which: Which,
+    which: BrokerSelector,
     /// The file to create (default: ottla-support-TIME.tar.gz). An existing file is never overwritten.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -67,12 +67,12 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     let metrics = Box::pin(scrape::metrics(&broker, args.connect.timeout)).await;
     Box::pin(add_findings(&mut archive, &broker, &mut client, &args.connect)).await;
     archive.text("config.txt", "the configured keys", Ok(configuration.text()));
-    configuration.unreadable.iter().for_each(|why| archive.lacks("part of config.txt", why));
+    configuration.unreadable.iter().for_each(|why| archive.record_missing("part of config.txt", why));
     add_logs(&mut archive, args);
     archive.text("metrics.txt", "the broker's metrics", metrics);
     match &mut client {
         Ok(client) => Box::pin(add_states(&mut archive, client)).await,
-        Err(why) => archive.lacks("the cluster state", &why.to_string()),
+        Err(why) => archive.record_missing("the cluster state", &why.to_string()),
     }
     archive.text("system.txt", "the host and the broker's process", Ok(system::facts(&broker)));
     let data_dir = broker.data_dir.as_deref().ok_or("the configuration is invalid: pass --data-dir".to_owned());
@@ -105,7 +105,7 @@ async fn add_findings(
     // A configuration error quotes the invalid value, which may be a secret, so report only its location.
     let problems = broker.config.as_ref().err().into_iter().flat_map(|problems| &problems.0);
     for (finding, problem) in findings.iter_mut().filter(|finding| finding.check == Check::Config).zip(problems) {
-        finding.seen = place_of(problem);
+        finding.seen = describe_location(problem);
     }
     archive.text("doctor.txt", "the findings of `ottla doctor`", Ok(doctor::text(broker, &findings)));
     archive.json("doctor.json", "the findings as JSON", Ok(doctor::json(broker, &findings)));

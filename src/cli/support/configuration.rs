@@ -5,18 +5,18 @@
 use std::fs;
 use std::path::Path;
 
-use super::redact::{LEFT_OUT, server_of};
+use super::redact::{REDACTED, server_of};
 use crate::cli::client::read_secret;
 use crate::cli::host::LocalBroker;
-use crate::config::{Entry, Origin, Problem, Secret, entries, lenient};
+use crate::config::{ConfigEntry, ValueOrigin, Problem, Secret, entries, lenient};
 
 /// A key or variable whose name contains one of these words is treated as a secret.
-const TELLING_WORDS: [&str; 5] = ["pass", "token", "secret", "authorization", "key"];
+const SENSITIVE_WORDS: [&str; 5] = ["pass", "token", "secret", "authorization", "key"];
 /// A value longer than this cannot be a name, address or path.
 const VALUE_BYTES_MAX: usize = 300;
 
 pub(super) struct Configuration {
-    entries: Vec<Entry>,
+    entries: Vec<ConfigEntry>,
     /// The reason why the configuration file could not be read, if any.
     pub(super) unreadable: Option<String>,
 }
@@ -32,12 +32,12 @@ impl Configuration {
     }
 
     pub(super) fn text(&self) -> String {
-        let line = |entry: &Entry| {
+        let line = |entry: &ConfigEntry| {
             let origin = entry.line.map_or("the environment".to_owned(), |line| format!("line {line}"));
             match entry {
-                Entry { is_known: false, .. } => format!("# {origin}: an unknown key {LEFT_OUT}\n"),
-                Entry { is_taken: false, key, .. } => format!("# {origin}: {key} has an invalid value {LEFT_OUT}\n"),
-                Entry { key, value, .. } => format!("{key} = {}  # {origin}\n", shown(value)),
+                ConfigEntry { is_known: false, .. } => format!("# {origin}: an unknown key {REDACTED}\n"),
+                ConfigEntry { is_taken: false, key, .. } => format!("# {origin}: {key} has an invalid value {REDACTED}\n"),
+                ConfigEntry { key, value, .. } => format!("{key} = {}  # {origin}\n", shown(value)),
             }
         };
         // Skip environment variables that do not set a config key, such as OTTLA_PASSWORD, which the CLI reads.
@@ -56,7 +56,7 @@ impl Configuration {
         let mut found = Vec::new();
         for entry in &self.entries {
             let Some(text) = entry.value.as_str() else { continue };
-            let is_telling = TELLING_WORDS.iter().any(|word| entry.key.to_lowercase().contains(word));
+            let is_telling = SENSITIVE_WORDS.iter().any(|word| entry.key.to_lowercase().contains(word));
             found.extend(match text.split_once(':') {
                 Some(("file", path)) if is_telling => read(&Secret::File(path.into())),
                 // If no such variable is set, the supposed variable name may be the password itself.
@@ -81,7 +81,7 @@ fn is_pasted(text: &str) -> bool {
 
 fn shown(value: &toml::Value) -> toml::Value {
     match value {
-        toml::Value::String(text) if is_pasted(text) => LEFT_OUT.into(),
+        toml::Value::String(text) if is_pasted(text) => REDACTED.into(),
         toml::Value::String(text) if text.contains("://") && !text.starts_with("file:") => server_of(text).into(),
         toml::Value::Array(items) => toml::Value::Array(items.iter().map(shown).collect()),
         other => other.clone(),
@@ -89,9 +89,9 @@ fn shown(value: &toml::Value) -> toml::Value {
 }
 
 /// Describes the location of a configuration error without quoting the value.
-pub(super) fn place_of(problem: &Problem) -> String {
+pub(super) fn describe_location(problem: &Problem) -> String {
     match &problem.origin {
-        Origin::Default => problem.to_string(),
+        ValueOrigin::Default => problem.to_string(),
         origin => format!("{origin} is invalid; run `ottla doctor` on that host for details"),
     }
 }

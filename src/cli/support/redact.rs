@@ -4,14 +4,14 @@ use regex::{Captures, Regex};
 use serde_json::Value;
 
 /// The placeholder for redacted text.
-pub(super) const LEFT_OUT: &str = "(redacted)";
+pub(super) const REDACTED: &str = "(redacted)";
 /// Shorter secrets are not redacted: they would match ordinary text, and the pattern of redactions would reveal them.
 const SECRET_BYTES_MIN: usize = 4;
 
 const PRIVATE_KEY: &str = r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)";
 const URL: &str = r#"(?i-u:https?)://[^\s"\\]+"#;
 /// Matches configuration errors logged at startup, which may quote a misplaced password.
-const MISTAKE: &str = concat!(
+const CONFIG_ERROR: &str = concat!(
     r"(\.toml:[0-9]+: |environment OTTLA_[A-Z0-9_]+: |:[0-9]+: [a-z_]+\.[a-z_.]+: must ).*",
     r"|(:[0-9]+: ).*: unknown (?:key|section).*"
 );
@@ -44,7 +44,7 @@ impl Redactor {
         secrets.dedup();
 
         let [private_key, url, mistake, named] =
-            [PRIVATE_KEY, URL, MISTAKE, NAMED].map(|pattern| Regex::new(pattern).expect("the pattern is a constant"));
+            [PRIVATE_KEY, URL, CONFIG_ERROR, NAMED].map(|pattern| Regex::new(pattern).expect("the pattern is a constant"));
         Self { secrets, private_key, url, mistake, named }
     }
 
@@ -53,10 +53,10 @@ impl Redactor {
         let mut text = text.to_owned();
         for secret in &self.secrets {
             if text.contains(secret) {
-                text = text.replace(secret, LEFT_OUT);
+                text = text.replace(secret, REDACTED);
             }
         }
-        let text = self.private_key.replace_all(&text, LEFT_OUT);
+        let text = self.private_key.replace_all(&text, REDACTED);
         self.url.replace_all(&text, |found: &Captures<'_>| server_of(&found[0])).into_owned()
     }
 
@@ -64,8 +64,8 @@ impl Redactor {
     pub(super) fn log(&self, text: &str) -> String {
         // Redact private keys first: a configuration error may contain a key's BEGIN line, which is needed to find the rest of the key.
         let text = self.text(text);
-        let text = self.mistake.replace_all(&text, format!("${{1}}${{2}}{LEFT_OUT}"));
-        self.named.replace_all(&text, format!("${{1}}\"{LEFT_OUT}\"")).into_owned()
+        let text = self.mistake.replace_all(&text, format!("${{1}}${{2}}{REDACTED}"));
+        self.named.replace_all(&text, format!("${{1}}\"{REDACTED}\"")).into_owned()
     }
 
     /// Redacts the string values in a JSON document, so that the document stays valid.
@@ -85,8 +85,8 @@ pub(super) fn server_of(url: &str) -> String {
     let (authority, behind) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     match (authority.rsplit('@').next(), behind) {
         // The host is ambiguous: the password may contain a slash, or the query an at sign.
-        _ if behind.contains('@') => format!("{scheme}://{LEFT_OUT}"),
+        _ if behind.contains('@') => format!("{scheme}://{REDACTED}"),
         (Some(host), "" | "/") => format!("{scheme}://{host}{behind}"),
-        (host, _) => format!("{scheme}://{}/{LEFT_OUT}", host.unwrap_or_default()),
+        (host, _) => format!("{scheme}://{}/{REDACTED}", host.unwrap_or_default()),
     }
 }

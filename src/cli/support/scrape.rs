@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::cli::host::{LocalBroker, listening_on};
 use crate::config::{Config, HostPort};
 use crate::net::{Connection, Network as _, TokioNetwork};
-use crate::security::http::{Failure, exchange};
+use crate::security::http::{HttpError, exchange};
 use crate::security::tls;
 
 const BYTES_MAX: usize = 64 << 20;
@@ -30,12 +30,12 @@ pub(super) async fn metrics(broker: &LocalBroker, patience: Duration) -> Result<
 
     let token = config.admin.token.as_ref().map(|place| broker.secret(place)).transpose();
     let token = token.map_err(|why| format!("admin.token: {why}"))?;
-    let asked = timeout(patience, Box::pin(ask(config, &address, token))).await;
+    let asked = timeout(patience, Box::pin(request_metrics(config, &address, token))).await;
     let body = asked.unwrap_or_else(|_| Err("request timed out".into())).map_err(|error| format!("{address}: {error}"))?;
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
-async fn ask(config: &Config, address: &HostPort, token: Option<String>) -> Result<Bytes, Failure> {
+async fn request_metrics(config: &Config, address: &HostPort, token: Option<String>) -> Result<Bytes, HttpError> {
     let mut request = Request::get("/metrics").header(header::HOST, address.to_string());
     if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
@@ -45,7 +45,7 @@ async fn ask(config: &Config, address: &HostPort, token: Option<String>) -> Resu
 }
 
 /// Connects to the admin port. A broker's certificate rarely covers the admin address, so with TLS this first tries the host names that the certificate must cover.
-async fn connect(config: &Config, address: &HostPort) -> Result<Connection, Failure> {
+async fn connect(config: &Config, address: &HostPort) -> Result<Connection, HttpError> {
     let open = async || TokioNetwork.connect(&address.to_string()).await;
     if !config.admin.tls {
         return Ok(open().await?);
@@ -53,7 +53,7 @@ async fn connect(config: &Config, address: &HostPort) -> Result<Connection, Fail
     let (trusted, listeners) =
         (tls::local_config(config, &config.admin.certificate, false)?, config.kafka.all_listeners());
     let of_clients = listeners.iter().filter(|it| it.protocol.has_tls()).map(|it| it.advertised(0).host);
-    let mut refusal = Failure::from("no TLS server name to try");
+    let mut refusal = HttpError::from("no TLS server name to try");
     for name in of_clients.chain([config.cluster.tls_name.clone(), address.host.clone()]) {
         match tls::connect(Arc::clone(&trusted), tls::server_name(&name)?, open().await?).await {
             Ok(connection) => return Ok(connection),

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::cli::client::{Client, ClientError};
-use crate::cli::cluster::status::measured;
+use crate::cli::cluster::status::fetch_detailed_health;
 use crate::cli::connect::Failure;
-use crate::cli::group::{self, description::described, offsets::standings};
-use crate::cli::txn::hanging::{self, Hanging, Scope};
-use crate::cli::txn::known::{self, Known};
+use crate::cli::group::{self, description::describe_group, offsets::fetch_progress};
+use crate::cli::txn::hanging::{self, HangingTransaction, Scope};
+use crate::cli::txn::known::{self, TransactionDescription};
 use crate::protocol::messages::describe_configs::DescribeConfigsResource;
 use crate::protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use crate::protocol::messages::{
@@ -22,7 +22,7 @@ use crate::protocol::messages::{
 /// The maximum number of leaderless or under-replicated partitions to list.
 const PARTITIONS_MAX: usize = 1000;
 /// The maximum number of topics in one DescribeConfigs request.
-const TOPICS_AT_ONCE: usize = 200;
+const TOPICS_PER_REQUEST: usize = 200;
 /// The DescribeConfigs resource type of a topic.
 const TOPIC_RESOURCE: i8 = 2;
 /// The DescribeConfigs source of a topic-level override.
@@ -40,7 +40,7 @@ fn brokers(client: &Client) -> Vec<i32> {
 }
 
 pub(super) async fn cluster(client: &mut Client) -> Result<Value, ClientError> {
-    Ok(measured(client, PARTITIONS_MAX).await?.json(PARTITIONS_MAX))
+    Ok(fetch_detailed_health(client, PARTITIONS_MAX).await?.json(PARTITIONS_MAX))
 }
 
 /// Returns each broker's version, rates, slow requests and disk usage.
@@ -55,7 +55,7 @@ pub(super) async fn reports(client: &mut Client) -> Value {
 }
 
 async fn disk(client: &mut Client, broker: i32) -> Result<Value, ClientError> {
-    let response = client.ask_broker(broker, &DescribeLogDirsRequest { topics: None }).await?;
+    let response = client.call_broker(broker, &DescribeLogDirsRequest { topics: None }).await?;
     ClientError::check("DescribeLogDirs", response.error_code, None)?;
     let directories = response.results.iter().map(|it| {
         let replicas = it.topics.iter().flat_map(|topic| {
@@ -71,7 +71,7 @@ async fn disk(client: &mut Client, broker: i32) -> Result<Value, ClientError> {
 pub(super) async fn topics(client: &mut Client) -> Result<Value, ClientError> {
     let topics = client.metadata(None, false).await?.topics;
     let mut configs = BTreeMap::new();
-    for some in topics.chunks(TOPICS_AT_ONCE) {
+    for some in topics.chunks(TOPICS_PER_REQUEST) {
         configs.extend(own_configs(client, some).await?);
     }
     let partition = |it: &MetadataResponsePartition| {
@@ -97,7 +97,7 @@ async fn own_configs(
         configuration_keys: None,
     };
     let request = DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() };
-    let results = client.ask(&request).await?.results.into_iter().map(|result| {
+    let results = client.call_any(&request).await?.results.into_iter().map(|result| {
         let own = result.configs.iter().filter(|it| it.config_source == SOURCE_TOPIC && !it.is_sensitive);
         let own = own.map(|it| (it.name.to_string(), json!(it.value.as_deref()))).collect();
         let checked = ClientError::check("DescribeConfigs", result.error_code, result.error_message.as_deref());
@@ -110,7 +110,7 @@ async fn own_configs(
 pub(super) async fn groups(client: &mut Client) -> Value {
     let (mut listed, mut all) = (Vec::new(), Vec::new());
     for id in brokers(client) {
-        let response = client.ask_broker(id, &ListGroupsRequest::default()).await;
+        let response = client.call_broker(id, &ListGroupsRequest::default()).await;
         match response.and_then(|it| ClientError::check("ListGroups", it.error_code, None).map(|()| it.groups)) {
             Ok(groups) => listed.extend(groups),
             Err(error) => all.push(json!({"coordinator": id, ERROR: error.to_string()})),
@@ -131,14 +131,14 @@ pub(super) async fn groups(client: &mut Client) -> Value {
 }
 
 async fn one_group(client: &mut Client, name: &str) -> Result<Value, Failure> {
-    let described = described(client, name).await?;
-    let standings = standings(client, name, &described).await?;
+    let described = describe_group(client, name).await?;
+    let standings = fetch_progress(client, name, &described).await?;
     Ok(group::json(name, &described, &standings))
 }
 
 pub(super) async fn transactions(client: &mut Client) -> Value {
-    let known = known::all(client, &ListTransactionsRequest::default()).await;
+    let known = known::describe_all(client, &ListTransactionsRequest::default()).await;
     let hanging = Box::pin(hanging::find(client, Scope { topic: None, partition: None })).await;
-    json!({"transactions": or_error(known.map(|all| all.iter().map(Known::json).collect())),
-           "hanging": or_error(hanging.map(|all| all.iter().map(Hanging::json).collect()))})
+    json!({"transactions": or_error(known.map(|all| all.iter().map(TransactionDescription::json).collect())),
+           "hanging": or_error(hanging.map(|all| all.iter().map(HangingTransaction::json).collect()))})
 }

@@ -76,7 +76,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
         resources: args.topics.iter().map(resource).collect(),
         validate_only: args.dry_run,
     };
-    let response = client.ask_controller(&request).await?;
+    let response = client.call_controller(&request).await?;
     let outcomes: Vec<_> = response
         .responses
         .iter()

@@ -14,8 +14,8 @@ use crate::protocol::messages::incremental_alter_configs::{AlterConfigsResource,
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 use crate::server::handlers::compaction::COMPACT;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Compact a topic now, including its active segments.
 ///
@@ -48,7 +48,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             asked = epochs;
         }
 
-        let statuses = compaction::ask(&mut client, &topic).await?;
+        let statuses = compaction::fetch_statuses(&mut client, &topic).await?;
         let silent = topic.partitions.len().saturating_sub(statuses.len());
         let left = silent + statuses.values().filter(|status| status.requests > 0 && !status.is_blocked).count();
         if silent == 0 {
@@ -58,11 +58,11 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             return report(args, &topic, &statuses);
         }
 
-        if told.elapsed() >= TELL_EVERY {
+        if told.elapsed() >= PROGRESS_INTERVAL {
             told = Instant::now();
             eprintln!("{left} of {} partitions remaining; compaction continues even if this command exits", asked.len());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -71,7 +71,7 @@ async fn request(client: &mut Client, name: &str, topic: &MetadataResponseTopic)
     let resources = vec![AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name: name.into(), configs }];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
     for leader in compaction::leaders(topic) {
-        for result in client.ask_broker(leader, &request).await?.responses {
+        for result in client.call_broker(leader, &request).await?.responses {
             check("compacting topic", &[Outcome::new(name, result.error_code, result.error_message.as_deref())])?;
         }
     }

@@ -18,7 +18,7 @@ pub(super) fn leaders(topic: &MetadataResponseTopic) -> BTreeSet<i32> {
 }
 
 /// Queries the partition leaders for their compaction status. The result is empty for a non-compacted topic and for Apache Kafka brokers.
-pub(super) async fn ask(client: &mut Client, topic: &MetadataResponseTopic) -> Result<Statuses, ClientError> {
+pub(super) async fn fetch_statuses(client: &mut Client, topic: &MetadataResponseTopic) -> Result<Statuses, ClientError> {
     let resource = DescribeConfigsResource {
         resource_type: TOPIC_RESOURCE,
         resource_name: topic.name.clone().unwrap_or_default(),
@@ -27,7 +27,7 @@ pub(super) async fn ask(client: &mut Client, topic: &MetadataResponseTopic) -> R
     let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
     let mut statuses = Statuses::new();
     for leader in leaders(topic) {
-        let configs = client.ask_broker(leader, &request).await?.results.into_iter().flat_map(|result| result.configs);
+        let configs = client.call_broker(leader, &request).await?.results.into_iter().flat_map(|result| result.configs);
         statuses.extend(configs.filter_map(|config| {
             let partition: i32 = config.name.strip_prefix(STATUS)?.strip_prefix('.')?.parse().ok()?;
             Some((partition, serde_json::from_str::<CompactionStatus>(config.value.as_deref()?).ok()?))

@@ -65,5 +65,5 @@ pub(crate) async fn delete(
         topic_names: if structs { Vec::new() } else { topics.iter().map(|name| (*name).into()).collect() },
         timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
     };
-    Ok(client.ask_controller(&request).await?.responses)
+    Ok(client.call_controller(&request).await?.responses)
 }

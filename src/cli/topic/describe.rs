@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::compaction::{self, Statuses};
 use super::list::replicas;
-use crate::cli::client::{Client, ClientError, Found, OffsetSpec, SOURCE_TOPIC};
+use crate::cli::client::{Client, ClientError, ListedOffset, OffsetSpec, SOURCE_TOPIC};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table, print_text};
 use crate::cli::value;
 use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
@@ -46,10 +46,10 @@ pub struct Args {
     connect: Connect,
 }
 
-struct Described {
+struct TopicDescription {
     topic: MetadataResponseTopic,
-    start: BTreeMap<i32, Found>,
-    end: BTreeMap<i32, Found>,
+    start: BTreeMap<i32, ListedOffset>,
+    end: BTreeMap<i32, ListedOffset>,
     configs: Vec<DescribeConfigsResourceResult>,
     compaction: Statuses,
 }
@@ -72,17 +72,17 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if args.format == Format::Json { print_json(&json!({ "topics": values })) } else { Ok(()) }
 }
 
-async fn describe(client: &mut Client, name: &str) -> Result<Described, ClientError> {
+async fn describe(client: &mut Client, name: &str) -> Result<TopicDescription, ClientError> {
     let topic = client.topic(name, false).await?;
     let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
     let start = client.list_offsets(&topic, &partitions, OffsetSpec::Start).await?;
     let end = client.list_offsets(&topic, &partitions, OffsetSpec::End).await?;
     let configs = client.topic_configs(None, name).await?;
-    let compaction = compaction::ask(client, &topic).await?;
-    Ok(Described { topic, start, end, configs, compaction })
+    let compaction = compaction::fetch_statuses(client, &topic).await?;
+    Ok(TopicDescription { topic, start, end, configs, compaction })
 }
 
-impl Described {
+impl TopicDescription {
     fn note(&self) -> Option<&'static str> {
         let is_ottla = self.configs.iter().any(|config| config.name.starts_with(OWN_PREFIX));
         let policy = self.configs.iter().find(|config| &config.name == "cleanup.policy");
@@ -91,7 +91,7 @@ impl Described {
     }
 
     fn bounds(&self, partition: &MetadataResponsePartition) -> (i64, i64) {
-        let offset = |found: &BTreeMap<i32, Found>| found.get(&partition.partition_index).map_or(-1, |f| f.offset);
+        let offset = |found: &BTreeMap<i32, ListedOffset>| found.get(&partition.partition_index).map_or(-1, |f| f.offset);
         (offset(&self.start), offset(&self.end))
     }
 

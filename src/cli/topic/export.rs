@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use super::archive::{Configs, Group, GroupOffset, Head, Output, Topic, Writer};
-use super::patiently::patiently;
+use super::archive::{Configs, Group, GroupOffset, ExportHeader, Output, Topic, Writer};
+use super::patiently::retry_step;
 use super::scan::{self, Ranges, Scan};
 use crate::cli::client::{Client, SOURCE_TOPIC};
 use crate::cli::connect::{Connect, Failure};
@@ -13,8 +13,8 @@ use crate::cli::group::list::all_groups;
 use crate::cli::group::offsets::commits;
 use crate::cli::host::now_ms;
 use crate::cli::progress::Progress;
-use crate::cli::record_json::Place;
-use crate::cli::stop::Stop;
+use crate::cli::record_json::RecordOrigin;
+use crate::cli::stop::StopSignals;
 use crate::cli::value;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error_code::ErrorCode;
@@ -66,17 +66,17 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if !output.needs_cleanup() {
         return Box::pin(export(args, output, has_terminal)).await;
     }
-    let mut stop = Stop::new()?;
+    let mut stop = StopSignals::new()?;
     tokio::select! {
         biased;
-        () = stop.asked() => Err(Failure::Stopped),
+        () = stop.requested() => Err(Failure::Stopped),
         exported = Box::pin(export(args, output, has_terminal)) => exported,
     }
 }
 
 async fn export(args: &Args, output: Output, has_terminal: bool) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
-    let (mut head, mut found) = (Head::default(), Vec::new());
+    let (mut head, mut found) = (ExportHeader::default(), Vec::new());
     let names = names(&mut client, args).await?;
     for name in &names {
         let topic = client.topic(name, false).await?;
@@ -120,7 +120,7 @@ async fn names(client: &mut Client, args: &Args) -> Result<BTreeSet<String>, Fai
 
 async fn describe(client: &mut Client, name: &str, topic: &MetadataResponseTopic) -> Result<Topic, Failure> {
     let (mut configs, mut inherited) = (Configs::new(), Configs::new());
-    for config in patiently(client, async |client| Ok(client.topic_configs(None, name).await?)).await? {
+    for config in retry_step(client, async |client| Ok(client.topic_configs(None, name).await?)).await? {
         let (name, Some(value)) = (&*config.name, &config.value) else { continue };
         if config.config_source == SOURCE_TOPIC && !OF_THIS_CLUSTER.contains(&name) {
             configs.insert(name.to_owned(), value.to_string());
@@ -142,10 +142,10 @@ async fn describe(client: &mut Client, name: &str, topic: &MetadataResponseTopic
 /// Returns the committed offsets of all groups for these topics.
 async fn groups(client: &mut Client, topics: &[Topic]) -> Result<Vec<Group>, Failure> {
     let partitions: BTreeMap<&str, i32> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect();
-    let listed = patiently(client, async |client| Ok(all_groups(client).await?)).await?;
+    let listed = retry_step(client, async |client| Ok(all_groups(client).await?)).await?;
     let mut groups = Vec::new();
     for name in listed.iter().map(|group| group.group_id.to_string()).collect::<BTreeSet<_>>() {
-        let committed = patiently(client, async |client| match commits(client, &name).await {
+        let committed = retry_step(client, async |client| match commits(client, &name).await {
             // The group was just deleted, or its type does not have committed offsets.
             Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(BTreeMap::new()),
             other => Ok(other?),
@@ -187,7 +187,7 @@ async fn copy(
     let policy = topic.configs.get("cleanup.policy").or_else(|| topic.inherited.get("cleanup.policy"));
     let compacts = policy.is_some_and(|policy| policy.contains("compact"));
     let mut write = |partition: i32, batch: &BatchHeader, record: Record| {
-        let place = Place { topic: &topic.name, partition, leader_epoch: batch.leader_epoch };
+        let place = RecordOrigin { topic: &topic.name, partition, leader_epoch: batch.leader_epoch };
         writer.record(place, batch.compression().expect("the batch was already decompressed"), &record)
     };
     let mut scan = Scan::new(found, progress);

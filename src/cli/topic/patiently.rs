@@ -6,7 +6,7 @@ use crate::cli::client::{Client, RETRY_PAUSE};
 use crate::cli::connect::Failure;
 
 /// Runs `step`, retrying retriable errors until the client's timeout expires. The step must be idempotent.
-pub(super) async fn patiently<T>(
+pub(super) async fn retry_step<T>(
     client: &mut Client,
     mut step: impl AsyncFnMut(&mut Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {

@@ -5,10 +5,10 @@ use std::ops::Range;
 
 use tokio::time::{Instant, sleep};
 
-use super::patiently::patiently;
+use super::patiently::retry_step;
 use crate::cli::client::{Batches, Client, ClientError, OffsetSpec, RETRY_PAUSE, fetch_request, group_by_leader};
 use crate::cli::connect::Failure;
-use crate::cli::consume::aborted::Aborted;
+use crate::cli::consume::aborted::AbortedBatchFilter;
 use crate::cli::progress::Progress;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error_code::ErrorCode;
@@ -29,14 +29,14 @@ const BATCH_MAX_BYTES: usize = 256 << 20;
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 
 /// A callback that receives each record with its partition and batch header, in offset order within a partition.
-pub(super) trait Take: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure> {}
+pub(super) trait RecordSink: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure> {}
 
-impl<F: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure>> Take for F {}
+impl<F: FnMut(i32, &BatchHeader, Record) -> Result<(), Failure>> RecordSink for F {}
 
 /// Returns the current offset range of each partition. The range ends at the last stable offset if `is_stable` is set, and at the high watermark otherwise.
 pub(super) async fn ranges(client: &mut Client, name: &str, is_stable: bool) -> Result<Ranges, Failure> {
     client.set_reads_committed(is_stable);
-    let found = patiently(client, async |client| {
+    let found = retry_step(client, async |client| {
         let topic = client.topic(name, false).await?;
         let all: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
         let start = client.list_offsets(&topic, &all, OffsetSpec::Start).await?;
@@ -81,7 +81,7 @@ impl<'a> Scan<'a> {
         &mut self,
         client: &mut Client,
         of: Ranges,
-        take: &mut impl Take,
+        take: &mut impl RecordSink,
     ) -> Result<bool, Failure> {
         (self.left, self.has_gaps, self.advanced_at) = (of, false, Instant::now());
         loop {
@@ -93,7 +93,7 @@ impl<'a> Scan<'a> {
             let before = self.advanced_at;
             let trouble = match self.fetch(client, take).await {
                 Ok(()) if self.advanced_at != before => continue,
-                Ok(()) => self.damaged(partition, &format!("the broker returns no records at offset {next}")),
+                Ok(()) => self.data_error(partition, &format!("the broker returns no records at offset {next}")),
                 Err(Failure::Client(error)) if error.is_retriable() => error.into(),
                 Err(failure) => return Err(failure),
             };
@@ -105,18 +105,18 @@ impl<'a> Scan<'a> {
             sleep(RETRY_PAUSE).await;
             let topic = client.topic(&self.name, false).await?;
             if topic.topic_id != self.topic.topic_id {
-                return Err(self.damaged(partition, &"the topic was deleted and re-created while it was being read"));
+                return Err(self.data_error(partition, &"the topic was deleted and re-created while it was being read"));
             }
             self.topic = topic;
         }
     }
 
     /// Fetches once from each leader.
-    async fn fetch(&mut self, client: &mut Client, take: &mut impl Take) -> Result<(), Failure> {
+    async fn fetch(&mut self, client: &mut Client, take: &mut impl RecordSink) -> Result<(), Failure> {
         let leaders = group_by_leader(&self.topic, &self.left.keys().copied().collect::<Vec<_>>())?;
         let requests = leaders.into_iter().map(|(leader, partitions)| (leader, self.request(&partitions))).collect();
         let timeout = client.timeout();
-        for (_, response) in client.ask_each(requests, timeout).await {
+        for (_, response) in client.call_each(requests, timeout).await {
             let response = response?;
             ClientError::check(&format!("Fetch of topic {}", self.name), response.error_code, None)?;
             for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
@@ -126,11 +126,11 @@ impl<'a> Scan<'a> {
                     ErrorCode::OFFSET_OUT_OF_RANGE => self.new_start(client, index, range.start).await?,
                     // Kafka clients retry CORRUPT_MESSAGE, but the corruption is on the broker's disk, so retrying would never end.
                     ErrorCode::CORRUPT_MESSAGE => {
-                        return Err(self.damaged(index, &format!("the broker's log is corrupt at offset {}", range.start)));
+                        return Err(self.data_error(index, &format!("the broker's log is corrupt at offset {}", range.start)));
                     }
                     code => {
                         ClientError::check(&format!("Fetch of partition {index} of topic {}", self.name), code, None)?;
-                        self.hand_out(data, &range, take)?
+                        self.deliver_records(data, &range, take)?
                     }
                 };
                 if next > range.start {
@@ -154,7 +154,7 @@ impl<'a> Scan<'a> {
         let start = client.list_offsets(&self.topic, &[index], OffsetSpec::Start).await?[&index].offset;
         if self.begun.contains(&index) || start <= wanted {
             let problem = format!("offset {wanted} was deleted before it was read: raise the retention and try again");
-            return Err(self.damaged(index, &problem));
+            return Err(self.data_error(index, &problem));
         }
         let (name, last) = (&self.name, start.min(self.left[&index].end) - 1);
         let gone = format!("offsets {wanted} to {last} of partition {index} of topic {name}");
@@ -163,18 +163,18 @@ impl<'a> Scan<'a> {
     }
 
     /// Passes the fetched records of one partition to `take`, and returns the next offset to fetch.
-    fn hand_out(&mut self, data: PartitionData, range: &Range<i64>, take: &mut impl Take) -> Result<i64, Failure> {
+    fn deliver_records(&mut self, data: PartitionData, range: &Range<i64>, take: &mut impl RecordSink) -> Result<i64, Failure> {
         let index = data.partition_index;
-        let mut aborted = Aborted::new(data.aborted_transactions.unwrap_or_default());
+        let mut aborted = AbortedBatchFilter::new(data.aborted_transactions.unwrap_or_default());
         let mut next = range.start;
         for batch in Batches::new(data.records.map(Records::into_bytes).unwrap_or_default(), next) {
-            let (header, batch) = batch.map_err(|error| self.damaged(index, &error))?;
+            let (header, batch) = batch.map_err(|error| self.data_error(index, &error))?;
             self.begun.insert(index);
             self.has_gaps |= header.base_offset > next || header.record_count <= header.last_offset_delta;
             next = header.next_offset();
-            if !aborted.hides(&header) && header.record_count > 0 {
-                for record in read_records(&batch, BATCH_MAX_BYTES).map_err(|error| self.damaged(index, &error))? {
-                    let record = record.map_err(|error| self.damaged(index, &error))?;
+            if !aborted.should_skip(&header) && header.record_count > 0 {
+                for record in read_records(&batch, BATCH_MAX_BYTES).map_err(|error| self.data_error(index, &error))? {
+                    let record = record.map_err(|error| self.data_error(index, &error))?;
                     if range.contains(&record.offset) {
                         take(index, &header, record)?;
                     }
@@ -187,7 +187,7 @@ impl<'a> Scan<'a> {
         Ok(next)
     }
 
-    fn damaged(&self, partition: i32, problem: &impl ToString) -> Failure {
+    fn data_error(&self, partition: i32, problem: &impl ToString) -> Failure {
         Failure::Data { what: format!("partition {partition} of topic {}", self.name), problem: problem.to_string() }
     }
 }

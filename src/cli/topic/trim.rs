@@ -56,7 +56,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
             }],
             timeout_ms: i32::try_from(client.timeout().as_millis()).unwrap_or(i32::MAX),
         };
-        let response = client.ask_broker(leader, &request).await?;
+        let response = client.call_broker(leader, &request).await?;
         let found = response.topics.iter().flat_map(|topic| &topic.partitions);
         results.extend(found.map(|p| (p.partition_index, (p.error_code, p.low_watermark))));
     }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::hanging::{self, Hanging, Scope};
+use super::hanging::{self, HangingTransaction, Scope};
 use super::known::{check, with_retries};
 use crate::cli::client::{Client, ClientError, TransactionCoordinator, group_by_leader};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
@@ -81,14 +81,14 @@ async fn abort_hanging(client: &mut Client, topic: &str, args: &Args) -> Result<
     }
 
     match args.format {
-        Format::Json => print_json(&json!({ "aborted": aborted.iter().map(Hanging::json).collect::<Vec<_>>() }))?,
+        Format::Json => print_json(&json!({ "aborted": aborted.iter().map(HangingTransaction::json).collect::<Vec<_>>() }))?,
         Format::Table if of == 0 => print_text("Nothing to abort: no matching hanging transaction.\n")?,
         Format::Table => print_text("Aborted:\n").and_then(|()| hanging::print(&aborted))?,
     }
     if aborted.len() == of { Ok(()) } else { Err(Failure::Partial { failed: of - aborted.len(), of }) }
 }
 
-async fn write_marker(client: &mut Client, Hanging { start, producer, .. }: &Hanging) -> Result<(), ClientError> {
+async fn write_marker(client: &mut Client, HangingTransaction { start, producer, .. }: &HangingTransaction) -> Result<(), ClientError> {
     let (topic, partition, producer_id) = (start.topic.as_str(), start.partition, producer.producer_id);
     let leaders = group_by_leader(&client.topic(topic, false).await?, &[partition])?;
     let (leader, partition_indexes) = leaders.into_iter().next().expect("one partition was requested");
@@ -101,7 +101,7 @@ async fn write_marker(client: &mut Client, Hanging { start, producer, .. }: &Han
         coordinator_epoch: producer.coordinator_epoch.max(0),
         ..WritableTxnMarker::default()
     };
-    let response = client.ask_broker(leader, &WriteTxnMarkersRequest { markers: vec![marker] }).await?;
+    let response = client.call_broker(leader, &WriteTxnMarkersRequest { markers: vec![marker] }).await?;
     let result = response.markers.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions).next();
     let code = result.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |it| it.error_code);
     check(code, || format!("aborting for producer {producer_id} in partition {partition} of topic {topic}"))

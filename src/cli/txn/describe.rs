@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::known::{Known, in_seconds};
+use super::known::{TransactionDescription, in_seconds};
 use crate::cli::client::TransactionCoordinator;
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
 use crate::cli::value;
@@ -29,15 +29,15 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     for id in &args.ids {
         let mut coordinator = TransactionCoordinator::of(id);
         let told = coordinator.describe(&mut client).await?;
-        all.push(Known { coordinator: coordinator.broker().expect("the coordinator has responded"), told });
+        all.push(TransactionDescription { coordinator: coordinator.broker().expect("the coordinator has responded"), told });
     }
     match args.format {
-        Format::Json => print_json(&json!({ "transactions": all.iter().map(Known::json).collect::<Vec<_>>() })),
+        Format::Json => print_json(&json!({ "transactions": all.iter().map(TransactionDescription::json).collect::<Vec<_>>() })),
         Format::Table => print_text(&all.iter().map(text).collect::<Vec<_>>().join("\n")),
     }
 }
 
-fn text(known: &Known) -> String {
+fn text(known: &TransactionDescription) -> String {
     let told = &known.told;
     let meaning = match told.transaction_state.as_str() {
         "Empty" => " (its producer has not begun a transaction)",

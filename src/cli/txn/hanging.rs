@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::known::{self, Known, check, with_retries};
+use super::known::{self, TransactionDescription, check, with_retries};
 use crate::cli::client::{Client, ClientError, group_by_leader};
 use crate::cli::connect::{Failure, print_table};
 use crate::protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use crate::protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
 
 /// The maximum number of producer ids in one ListTransactions request.
-const LISTED_AT_ONCE: usize = 2_000;
+const LIST_CHUNK_SIZE: usize = 2_000;
 
 /// The topic and partition to search. `None` means all topics or all partitions.
 #[derive(Clone, Copy)]
@@ -24,20 +24,20 @@ pub(in crate::cli) struct Scope<'a> {
 
 /// The partition and offset of a transaction's first record.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::cli) struct Start {
+pub(in crate::cli) struct TransactionStart {
     pub(in crate::cli) topic: String,
     pub(in crate::cli) partition: i32,
     offset: i64,
 }
 
-pub(in crate::cli) struct Hanging {
-    pub(in crate::cli) start: Start,
+pub(in crate::cli) struct HangingTransaction {
+    pub(in crate::cli) start: TransactionStart,
     pub(in crate::cli) producer: ProducerState,
     transactional_id: Option<String>,
     pub(in crate::cli) reason: String,
 }
 
-impl Hanging {
+impl HangingTransaction {
     pub(in crate::cli) fn json(&self) -> Value {
         let Self { start, producer, transactional_id, reason } = self;
         json!({"topic": start.topic, "partition": start.partition, "first_offset": start.offset,
@@ -46,8 +46,8 @@ impl Hanging {
     }
 }
 
-pub(in crate::cli) fn print(all: &[Hanging]) -> Result<(), Failure> {
-    let row = |Hanging { start, producer, reason, .. }: &Hanging| {
+pub(in crate::cli) fn print(all: &[HangingTransaction]) -> Result<(), Failure> {
+    let row = |HangingTransaction { start, producer, reason, .. }: &HangingTransaction| {
         let (partition, offset) = (start.partition.to_string(), start.offset.to_string());
         [start.topic.clone(), partition, offset, producer.producer_id.to_string(), reason.clone()]
     };
@@ -56,7 +56,7 @@ pub(in crate::cli) fn print(all: &[Hanging]) -> Result<(), Failure> {
 }
 
 /// Returns the hanging transactions, sorted by topic, partition and offset.
-pub(in crate::cli) async fn find(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>, ClientError> {
+pub(in crate::cli) async fn find(client: &mut Client, scope: Scope<'_>) -> Result<Vec<HangingTransaction>, ClientError> {
     if let Some(name) = scope.topic {
         // Fail immediately on a mistyped topic or partition instead of retrying.
         group_by_leader(&client.topic(name, false).await?, scope.partition.as_slice())?;
@@ -64,13 +64,13 @@ pub(in crate::cli) async fn find(client: &mut Client, scope: Scope<'_>) -> Resul
     with_retries(client, async |client| find_once(client, scope).await).await
 }
 
-async fn find_once(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>, ClientError> {
+async fn find_once(client: &mut Client, scope: Scope<'_>) -> Result<Vec<HangingTransaction>, ClientError> {
     let before = open_transactions(client, scope).await?;
     let producers: BTreeSet<i64> = before.values().map(|producer| producer.producer_id).collect();
     let mut owners = BTreeMap::new();
-    for some in Vec::from_iter(producers).chunks(LISTED_AT_ONCE) {
+    for some in Vec::from_iter(producers).chunks(LIST_CHUNK_SIZE) {
         let filter = ListTransactionsRequest { producer_id_filters: some.to_vec(), ..Default::default() };
-        owners.extend(known::all(client, &filter).await?.into_iter().map(|known| (known.told.producer_id, known)));
+        owners.extend(known::describe_all(client, &filter).await?.into_iter().map(|known| (known.told.producer_id, known)));
     }
 
     let still_open =
@@ -78,13 +78,13 @@ async fn find_once(client: &mut Client, scope: Scope<'_>) -> Result<Vec<Hanging>
     let hanging = still_open.filter_map(|(start, producer)| {
         let owner = owners.get(&producer.producer_id);
         let transactional_id = owner.map(|owner| owner.told.transactional_id.to_string());
-        Some(Hanging { reason: reason(&start, owner)?, start, producer, transactional_id })
+        Some(HangingTransaction { reason: reason(&start, owner)?, start, producer, transactional_id })
     });
     Ok(hanging.collect())
 }
 
 /// Returns why the transaction will never receive a marker, or `None` if it is not hanging.
-fn reason(start: &Start, owner: Option<&Known>) -> Option<String> {
+fn reason(start: &TransactionStart, owner: Option<&TransactionDescription>) -> Option<String> {
     let Some(owner) = owner else { return Some("no coordinator knows this producer id".to_owned()) };
     let (id, state) = (owner.id(), &owner.told.transaction_state);
     if !owner.is_open() {
@@ -98,7 +98,7 @@ fn reason(start: &Start, owner: Option<&Known>) -> Option<String> {
 async fn open_transactions(
     client: &mut Client,
     scope: Scope<'_>,
-) -> Result<BTreeMap<Start, ProducerState>, ClientError> {
+) -> Result<BTreeMap<TransactionStart, ProducerState>, ClientError> {
     let mut open = BTreeMap::new();
     for topic in client.metadata(scope.topic.as_ref().map(std::slice::from_ref), false).await?.topics {
         let name = topic.name.clone().unwrap_or_default();
@@ -110,13 +110,13 @@ async fn open_transactions(
                 return Err(ClientError::NoLeader { topic: name.to_string(), partition: partition_indexes[0] });
             }
             let topics = vec![TopicRequest { name: name.clone(), partition_indexes }];
-            let response = client.ask_broker(leader, &DescribeProducersRequest { topics }).await?;
+            let response = client.call_broker(leader, &DescribeProducersRequest { topics }).await?;
             for told in response.topics.into_iter().flat_map(|topic| topic.partitions) {
                 let partition = told.partition_index;
                 check(told.error_code, || format!("DescribeProducers of partition {partition} of topic {name}"))?;
                 for producer in told.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0) {
                     let offset = producer.current_txn_start_offset;
-                    open.insert(Start { topic: name.to_string(), partition, offset }, producer);
+                    open.insert(TransactionStart { topic: name.to_string(), partition, offset }, producer);
                 }
             }
         }

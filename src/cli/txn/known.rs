@@ -11,15 +11,15 @@ use crate::protocol::messages::describe_transactions::TransactionState;
 use crate::protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 
 /// The maximum number of ids in one DescribeTransactions request.
-const DESCRIBED_AT_ONCE: usize = 200;
+const DESCRIBE_CHUNK_SIZE: usize = 200;
 
 /// The state of a transactional id, as reported by its coordinator.
-pub(in crate::cli) struct Known {
+pub(in crate::cli) struct TransactionDescription {
     pub(in crate::cli) coordinator: i32,
     pub(in crate::cli) told: TransactionState,
 }
 
-impl Known {
+impl TransactionDescription {
     /// Returns the id escaped for a terminal, because a client can put any character in it.
     pub(in crate::cli) fn id(&self) -> String {
         self.told.transactional_id.escape_debug().to_string()
@@ -80,10 +80,10 @@ pub(in crate::cli) fn check(code: ErrorCode, what: impl FnOnce() -> String) -> R
 /// Describes all transactional ids that match `filter`, sorted by id.
 ///
 /// Fails if a coordinator moves during the call. Neither the old nor the new broker might have listed that coordinator's ids, and their transactions would wrongly appear to be hanging.
-pub(in crate::cli) async fn all(
+pub(in crate::cli) async fn describe_all(
     client: &mut Client,
     filter: &ListTransactionsRequest,
-) -> Result<Vec<Known>, ClientError> {
+) -> Result<Vec<TransactionDescription>, ClientError> {
     let before = leaderships(client).await?;
     let mut brokers: Vec<i32> = before.iter().map(|(broker, _)| *broker).collect();
     brokers.sort_unstable();
@@ -91,16 +91,16 @@ pub(in crate::cli) async fn all(
 
     let mut all = Vec::new();
     for coordinator in brokers {
-        let listed = client.ask_broker(coordinator, filter).await?;
+        let listed = client.call_broker(coordinator, filter).await?;
         check(listed.error_code, || format!("ListTransactions of broker {coordinator}"))?;
-        for some in listed.transaction_states.chunks(DESCRIBED_AT_ONCE) {
+        for some in listed.transaction_states.chunks(DESCRIBE_CHUNK_SIZE) {
             let transactional_ids = some.iter().map(|it| it.transactional_id.clone()).collect();
-            let described = client.ask_broker(coordinator, &DescribeTransactionsRequest { transactional_ids }).await?;
+            let described = client.call_broker(coordinator, &DescribeTransactionsRequest { transactional_ids }).await?;
             for told in described.transaction_states {
                 // An id may have expired since it was listed.
                 if told.error_code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
                     check(told.error_code, || format!("DescribeTransactions of broker {coordinator}"))?;
-                    all.push(Known { coordinator, told });
+                    all.push(TransactionDescription { coordinator, told });
                 }
             }
         }

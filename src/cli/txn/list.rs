@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::hanging::{self, Hanging, Scope};
-use super::known::{self, Known, with_retries};
+use super::hanging::{self, HangingTransaction, Scope};
+use super::known::{self, TransactionDescription, with_retries};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_table};
 use crate::cli::value;
 use crate::machine::transactions::State;
@@ -34,20 +34,20 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     if let Some(topic) = &args.hanging {
         let found = hanging::find(&mut client, Scope { topic: topic.as_deref(), partition: None }).await?;
         return match args.format {
-            Format::Json => print_json(&json!({ "hanging": found.iter().map(Hanging::json).collect::<Vec<_>>() })),
+            Format::Json => print_json(&json!({ "hanging": found.iter().map(HangingTransaction::json).collect::<Vec<_>>() })),
             Format::Table => hanging::print(&found),
         };
     }
 
     let state_filters = args.state.iter().map(|state| state.as_str().into()).collect();
     let filter = ListTransactionsRequest { state_filters, ..Default::default() };
-    let mut all = with_retries(&mut client, async |client| known::all(client, &filter).await).await?;
+    let mut all = with_retries(&mut client, async |client| known::describe_all(client, &filter).await).await?;
     // The state of an id may have changed between ListTransactions and DescribeTransactions.
     all.retain(|known| args.state.is_empty() || filter.state_filters.contains(&known.told.transaction_state));
     if args.format == Format::Json {
-        return print_json(&json!({ "transactions": all.iter().map(Known::json).collect::<Vec<_>>() }));
+        return print_json(&json!({ "transactions": all.iter().map(TransactionDescription::json).collect::<Vec<_>>() }));
     }
-    let row = |known: &Known| {
+    let row = |known: &TransactionDescription| {
         let (state, producer) = (known.told.transaction_state.to_string(), known.told.producer_id.to_string());
         let partitions = known.partitions().count().to_string();
         [known.id(), state, known.open_for(), partitions, producer, known.coordinator.to_string()]

@@ -8,18 +8,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::error::CleanError;
-use super::swap::Swap;
+use super::swap::SegmentSwap;
 use super::writer::SegmentWriter;
 use crate::flaws::Flaws;
 use crate::ids::Offset;
-use crate::log::entry::{Point, is_intact, kind_of};
+use crate::log::entry::{SegmentPoint, is_intact, kind_of};
 use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// A chunk of entries that a source replica has read from its cleaned segments for a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Lent {
+pub struct CleanedChunk {
     /// The entries, in their on-disk format.
     pub entries: Bytes,
     /// The offset at which the next chunk starts. This chunk holds every record from the requested start offset up to this offset.
@@ -39,15 +39,15 @@ impl Log {
     ///
     /// # Errors
     /// Fails if the local entries are corrupt, or on an I/O error.
-    pub fn lend_cleaned(&self, range: Range<Offset>, max_bytes: u64) -> Result<Lent, CleanError> {
-        self.despite_swaps(|| {
+    pub fn read_cleaned_chunk(&self, range: Range<Offset>, max_bytes: u64) -> Result<CleanedChunk, CleanError> {
+        self.retry_on_swap(|| {
             let cleaned = self.cleaned();
-            let lent = Lent {
+            let lent = CleanedChunk {
                 next: range.start,
                 end: cleaned.end,
                 horizon: cleaned.horizon,
                 size_bytes: self.cleaned_bytes(),
-                ..Lent::default()
+                ..CleanedChunk::default()
             };
             if range.is_empty() || range.end > cleaned.end {
                 return Ok(lent);
@@ -60,7 +60,7 @@ impl Log {
                 Ok(fits)
             })?;
             self.shared_mut().cleaned.state.lendings += 1;
-            Ok(Lent { entries: entries.into(), next: scanned.next, ends_segment: scanned.ends_segment, ..lent })
+            Ok(CleanedChunk { entries: entries.into(), next: scanned.next, ends_segment: scanned.ends_segment, ..lent })
         })
     }
 }
@@ -72,32 +72,32 @@ pub struct CleanedCopy {
     end: Offset,
     next: Offset,
     out: Option<SegmentWriter>,
-    swap: Swap,
+    swap: SegmentSwap,
 }
 
 impl CleanedCopy {
     /// Starts a copy that replaces all cleaned segments up to `end`, which must be the base offset of a producer batch.
     #[must_use]
     pub fn whole(log: &Arc<Log>, end: Offset) -> Self {
-        let swap = Swap { after: None, offsets: Offset(0)..end, segments: Vec::new(), horizon: end };
+        let swap = SegmentSwap { after: None, offsets: Offset(0)..end, segments: Vec::new(), horizon: end };
         Self { log: Arc::clone(log), end, next: Offset(0), out: None, swap }
     }
 
     /// Starts a copy that replaces the cleaned segment containing `offset`. Returns `None` if there is no such segment or it is not corrupt.
     #[must_use]
-    pub fn of_damaged(log: &Arc<Log>, offset: Offset) -> Option<Self> {
+    pub fn for_corrupt_segment(log: &Arc<Log>, offset: Offset) -> Option<Self> {
         let shared = log.shared();
-        let is_damaged = |it: &&Arc<Segment>| !it.lock().all_bad().is_empty();
+        let is_damaged = |it: &&Arc<Segment>| !it.lock().corrupt_spans().is_empty();
         let (file, state) =
             (shared.readable_from(offset).next().filter(is_damaged)?.cleaned.as_ref()?, shared.cleaned.state);
         let offsets = file.name.first_offset..file.end.offset;
-        let swap = Swap { after: Some(state.swaps), offsets, segments: Vec::new(), horizon: state.horizon };
+        let swap = SegmentSwap { after: Some(state.swaps), offsets, segments: Vec::new(), horizon: state.horizon };
         Some(Self { log: Arc::clone(log), end: state.end, next: swap.offsets.start, out: None, swap })
     }
 
     /// Returns the range of offsets that remains to be copied.
     #[must_use]
-    pub fn wanted(&self) -> Range<Offset> {
+    pub fn remaining_offsets(&self) -> Range<Offset> {
         self.next..self.swap.offsets.end
     }
 
@@ -105,30 +105,30 @@ impl CleanedCopy {
     ///
     /// # Errors
     /// Fails if the chunk is invalid or cannot be written. Any error aborts the copy.
-    pub fn take(&mut self, lent: &Lent) -> Result<(), CleanError> {
+    pub fn write_chunk(&mut self, lent: &CleanedChunk) -> Result<(), CleanError> {
         if lent.end < self.end {
             return Err(CleanError::Unfit("the source replica has not compacted far enough"));
         }
-        if lent.next <= self.next || lent.next > self.wanted().end {
+        if lent.next <= self.next || lent.next > self.remaining_offsets().end {
             return Err(CleanError::Unfit("the offsets do not match the requested range"));
         }
 
         self.swap.horizon = self.swap.horizon.min(lent.horizon);
         let mut out = self.out.take().map_or_else(|| SegmentWriter::create(&self.log, self.next), Ok)?;
         // The records are not parsed, so assume that any of them may be a tombstone.
-        out.expires(self.next);
+        out.record_expiring(self.next);
         let mut rest = &lent.entries[..];
         while !rest.is_empty() {
             let (header, records) = take_entry(&mut rest)
                 .filter(|(it, _)| it.base_offset < lent.next.0)
                 .ok_or(CleanError::Unfit("an entry is corrupt"))?;
             if kind_of(&header).is_none() {
-                out.keep(&header, records)?;
+                out.append_batch(&header, records)?;
             }
         }
 
         self.next = lent.next;
-        if lent.ends_segment || self.wanted().is_empty() {
+        if lent.ends_segment || self.remaining_offsets().is_empty() {
             self.swap.segments.push(out.finish(self.next, Flaws::NONE)?);
         } else {
             self.out = Some(out);
@@ -141,8 +141,8 @@ impl CleanedCopy {
     /// # Panics
     /// Panics if the copy is incomplete.
     #[must_use]
-    pub fn into_swap(self) -> Swap {
-        assert!(self.wanted().is_empty(), "compaction-loss: a copy must be complete before it is swapped in");
+    pub fn into_swap(self) -> SegmentSwap {
+        assert!(self.remaining_offsets().is_empty(), "compaction-loss: a copy must be complete before it is swapped in");
         self.swap
     }
 }
@@ -151,6 +151,6 @@ impl CleanedCopy {
 fn take_entry<'a>(entries: &mut &'a [u8]) -> Option<(BatchHeader, &'a [u8])> {
     let header = BatchHeader::parse(entries).ok()?;
     let entry = entries.split_off(..header.size_bytes()).filter(|entry| is_intact(entry))?;
-    Point { offset: Offset(header.base_offset), ..Point::default() }.step(&header, u64::MAX).ok()?;
+    SegmentPoint { offset: Offset(header.base_offset), ..SegmentPoint::default() }.step(&header, u64::MAX).ok()?;
     Some((header, &entry[HEADER_BYTES..]))
 }

@@ -11,7 +11,7 @@ use crate::log::segment::Segment;
 
 /// Statistics about the dirty part of a log, which is the part after the cleaned end offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Dirty {
+pub struct DirtyStats {
     /// The size of the dirty part.
     pub bytes: u64,
     /// The timestamp of the first batch in the first dirty segment, if it has one.
@@ -31,10 +31,10 @@ impl Log {
     ///
     /// # Errors
     /// Returns any I/O error from the disk.
-    pub fn dirty(&self, stable: Range<Offset>, older_than: Option<Timestamp>) -> Result<Dirty, LogError> {
+    pub fn dirty(&self, stable: Range<Offset>, older_than: Option<Timestamp>) -> Result<DirtyStats, LogError> {
         let from = stable.start.max(self.cleaned().end);
         let segments: Vec<Arc<Segment>> = self.shared().readable_from(from).cloned().collect();
-        let mut dirty = Dirty::default();
+        let mut dirty = DirtyStats::default();
         for segment in segments {
             let info = info(&segment);
             let (start, end) = (info.base_offset.max(from), info.next_offset);

@@ -12,19 +12,19 @@ use crate::ids::Offset;
 
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 use crate::protocol::compression::Compression;
-use crate::protocol::record::{Keyed, take_keyed};
+use crate::protocol::record::{KeyedRecord, take_keyed};
 
 /// The maximum decompressed size of a batch, equal to the highest limit that Produce can allow. All replicas must use the same value.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// The decompressed and validated records of a batch.
-pub(super) struct Unpacked<'a> {
+pub(super) struct DecompressedBatch<'a> {
     base: Offset,
     codec: Compression,
     plain: Cow<'a, [u8]>,
 }
 
-impl<'a> Unpacked<'a> {
+impl<'a> DecompressedBatch<'a> {
     /// Decompresses and validates a batch. Returns `None` if the records cannot be parsed even though the CRC is valid. Such batches can exist because Produce decompresses only a sample of the batches until compaction is enabled for a topic.
     pub(super) fn new(header: &BatchHeader, batch: &'a [u8]) -> Option<Self> {
         let (codec, mut plain) = (header.compression().ok()?, Cow::Borrowed(&batch[HEADER_BYTES..]));
@@ -42,7 +42,7 @@ impl<'a> Unpacked<'a> {
         is_whole.then_some(Self { base: Offset(header.base_offset), codec, plain })
     }
 
-    pub(super) fn records(&self) -> impl Iterator<Item = (Offset, Keyed<'_>)> {
+    pub(super) fn records(&self) -> impl Iterator<Item = (Offset, KeyedRecord<'_>)> {
         let mut rest = &*self.plain;
         let records = std::iter::from_fn(move || take_keyed(&mut rest).ok());
         records.map(|record| (self.base.plus(record.offset_delta.into()), record))
@@ -50,7 +50,7 @@ impl<'a> Unpacked<'a> {
 }
 
 /// Filters batches during compaction. It must be given the log's transaction markers and committed batches in order, from the start of the log.
-pub(super) struct Filter {
+pub(super) struct CompactionFilter {
     pub(super) newest: KeyMap,
     horizon: Offset,
     /// The producers that have had records retained since their last transaction marker.
@@ -61,7 +61,7 @@ pub(super) struct Filter {
     flaws: Flaws,
 }
 
-impl Filter {
+impl CompactionFilter {
     pub(super) fn new(newest: KeyMap, horizon: Offset, flaws: Flaws) -> Self {
         Self { newest, horizon, unmarked: BTreeSet::new(), has_unread: false, kept: Vec::new(), flaws }
     }
@@ -76,7 +76,7 @@ impl Filter {
         let whole = || (*header, Cow::Borrowed(&batch[HEADER_BYTES..]));
         let left = if header.is_control() {
             self.keeps_marker(header, out).then(whole)
-        } else if let Some(unpacked) = Unpacked::new(header, batch) {
+        } else if let Some(unpacked) = DecompressedBatch::new(header, batch) {
             let left = self.keep_records(header, &unpacked, out);
             match left.record_count {
                 0 => None,
@@ -94,7 +94,7 @@ impl Filter {
         if header.is_transactional() && !header.is_control() {
             self.unmarked.insert(header.producer_id);
         }
-        out.keep(&header, &records)
+        out.append_batch(&header, &records)
     }
 
     fn keeps_marker(&mut self, header: &BatchHeader, out: &mut SegmentWriter) -> bool {
@@ -103,13 +103,13 @@ impl Filter {
         }
         let stays = Offset(header.base_offset) >= self.horizon;
         if stays {
-            out.expires(Offset(header.base_offset));
+            out.record_expiring(Offset(header.base_offset));
         }
         stays
     }
 
     /// Copies the surviving records verbatim into `kept` and returns the batch header for them. Records without a key always survive.
-    fn keep_records(&mut self, header: &BatchHeader, unpacked: &Unpacked<'_>, out: &mut SegmentWriter) -> BatchHeader {
+    fn keep_records(&mut self, header: &BatchHeader, unpacked: &DecompressedBatch<'_>, out: &mut SegmentWriter) -> BatchHeader {
         let (mut record_count, mut last_offset_delta, mut latest) = (0, 0, i64::MIN);
         self.kept.clear();
         for (offset, record) in unpacked.records() {
@@ -120,7 +120,7 @@ impl Filter {
                     continue;
                 }
                 if expires {
-                    out.expires(offset);
+                    out.record_expiring(offset);
                 }
             }
             self.kept.extend_from_slice(record.bytes);

@@ -31,7 +31,7 @@ impl KeyMap {
         self.keys
     }
 
-    pub(super) fn has_room(&self, keys: usize) -> bool {
+    pub(super) fn has_capacity(&self, keys: usize) -> bool {
         self.keys + keys <= self.capacity
     }
 
@@ -41,7 +41,7 @@ impl KeyMap {
             self.grow();
         }
         let [low, high] = self.hash(key);
-        let at = self.find([low, high]);
+        let at = self.find_slot([low, high]);
         self.keys += usize::from(self.slots[at][2] == 0);
         assert!(self.keys <= self.capacity, "the table must keep a free slot so that probing terminates");
         self.slots[at] = [low, high, offset.next().0.cast_unsigned()];
@@ -49,7 +49,7 @@ impl KeyMap {
 
     /// Returns whether `key` has a record at an offset greater than `than`.
     pub(super) fn has_newer(&self, key: &[u8], than: Offset) -> bool {
-        self.keys > 0 && self.slots[self.find(self.hash(key))][2] > than.next().0.cast_unsigned()
+        self.keys > 0 && self.slots[self.find_slot(self.hash(key))][2] > than.next().0.cast_unsigned()
     }
 
     fn grow(&mut self) {
@@ -60,7 +60,7 @@ impl KeyMap {
         for slot in
             std::mem::replace(&mut self.slots, vec![[0; 3]; slots_for(keys)]).into_iter().filter(|slot| slot[2] != 0)
         {
-            let at = self.find([slot[0], slot[1]]);
+            let at = self.find_slot([slot[0], slot[1]]);
             self.slots[at] = slot;
         }
     }
@@ -70,7 +70,7 @@ impl KeyMap {
     }
 
     /// Returns the index of the slot that holds `hash`, or of the free slot where it would be inserted.
-    fn find(&self, hash: [u64; 2]) -> usize {
+    fn find_slot(&self, hash: [u64; 2]) -> usize {
         let mut at = usize::try_from(hash[0] % self.slots.len() as u64).expect("a slot index fits in usize");
         while self.slots[at][2] != 0 && self.slots[at][..2] != hash {
             at = (at + 1) % self.slots.len();

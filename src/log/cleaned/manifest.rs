@@ -4,7 +4,7 @@ use bytes::BufMut;
 
 use crate::ids::{Offset, RaftIndex, Term};
 use crate::log::codec::{Malformed, Reader, put_count};
-use crate::log::entry::Point;
+use crate::log::entry::SegmentPoint;
 use crate::log::name::SegmentName;
 
 /// The persistent list of a log's cleaned segments.
@@ -23,7 +23,7 @@ pub(in crate::log) struct Manifest {
 pub(in crate::log) struct CleanedFile {
     /// The segment name. Its generation number is unique among the log's files.
     pub(in crate::log) name: SegmentName,
-    pub(in crate::log) end: Point,
+    pub(in crate::log) end: SegmentPoint,
     /// The offset of the first tombstone, or of the first transaction marker whose records are gone. It can be removed once the tombstone horizon passes it.
     pub(in crate::log) first_expiring: Option<Offset>,
     /// The first entry of each leader epoch. This is stored because the batch CRC does not cover the leader epoch.
@@ -62,7 +62,7 @@ impl Manifest {
         for _ in 0..from.count(48)? {
             let name =
                 SegmentName { first_index: RaftIndex(0), first_offset: Offset(from.i64()?), generation: from.u32()? };
-            let end = Point { pos: from.u64()?, index: RaftIndex(from.u64()?), offset: Offset(from.i64()?) };
+            let end = SegmentPoint { pos: from.u64()?, index: RaftIndex(from.u64()?), offset: Offset(from.i64()?) };
             let first_expiring = Some(Offset(from.i64()?)).filter(|offset| offset.0 >= 0);
             let terms = (0..from.count(16)?).map(|_| Ok((RaftIndex(from.u64()?), Term(from.u64()?))));
             manifest.files.push(CleanedFile { name, end, first_expiring, terms: terms.collect::<Result<_, _>>()? });

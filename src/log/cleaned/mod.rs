@@ -33,9 +33,9 @@ mod test_model;
 mod test_reader;
 mod writer;
 
-pub use copy::{CleanedCopy, Lent};
-pub use dirty::Dirty;
+pub use copy::{CleanedCopy, CleanedChunk};
+pub use dirty::DirtyStats;
 pub use error::CleanError;
-pub use pass::{CleanOptions, Cleaning, Pass, Step};
+pub use pass::{CleanOptions, CompactionTarget, CleanerPass, CleanerStep};
 pub use set::CleanedState;
-pub use swap::Swap;
+pub use swap::SegmentSwap;

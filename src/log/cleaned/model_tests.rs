@@ -5,10 +5,10 @@
 use std::ops::Range;
 
 use super::key_map::KEY_BYTES;
-use super::test_kit::{Dice, OPTIONS, Replica};
+use super::test_kit::{TestRng, OPTIONS, Replica};
 use super::test_model::{Outcome, ensure};
 use super::test_reader::Consumer;
-use super::{CleanError, CleanOptions, Cleaning};
+use super::{CleanError, CleanOptions, CompactionTarget};
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::Offset;
 use crate::log::LogError;
@@ -19,7 +19,7 @@ fn seeds(count: u64) -> Range<u64> {
 
 struct Run {
     replica: Replica,
-    dice: Dice,
+    dice: TestRng,
     flaws: Flaws,
     /// A consumer that fetches a little after each compaction step. If it is `None`, reads are not checked during the run.
     consumer: Option<Consumer>,
@@ -30,7 +30,7 @@ struct Run {
 
 impl Run {
     fn new(replica: Replica, seed: u64, flaws: Flaws) -> Self {
-        Self { replica, dice: Dice(seed), flaws, consumer: None, passes: 0, tables: 0 }
+        Self { replica, dice: TestRng(seed), flaws, consumer: None, passes: 0, tables: 0 }
     }
 
     fn round(&mut self) -> Outcome {
@@ -76,7 +76,7 @@ impl Run {
         let upto = self.dice.pick(&Vec::from_iter(ends.rev().take(4).chain([last_stable])));
         let limit = self.dice.pick(&[before.horizon, before.upto, upto]);
         let horizon = self.offset_in(before.horizon, limit);
-        self.replica.model.cleaning = Cleaning { upto, horizon, high_watermark };
+        self.replica.model.cleaning = CompactionTarget { upto, horizon, high_watermark };
     }
 
     fn pass(&mut self) -> Outcome {
@@ -167,7 +167,7 @@ enum Fault {
 
 impl Fault {
     /// Injects this fault at disk operation `at` of a round, restarts, and completes the compaction. Returns the replica if the round finished before reaching that operation.
-    fn strike(self, before: &Replica, seed: u64, at: u64, flaws: Flaws) -> Outcome<Option<Replica>> {
+    fn inject(self, before: &Replica, seed: u64, at: u64, flaws: Flaws) -> Outcome<Option<Replica>> {
         let disk = before.disk.after_power_cut().seeded((seed << 32) + at);
         let mut run = Run::new(Replica::open(disk.clone(), before.model.clone())?, seed, flaws);
         match self {
@@ -197,7 +197,7 @@ impl Fault {
             let mut replica = Replica::new(seed)?;
             for round in 0..3 {
                 for at in 0.. {
-                    let ended = self.strike(&replica, 3 * seed + round, at, flaws);
+                    let ended = self.inject(&replica, 3 * seed + round, at, flaws);
                     if let Some(next) = ended.map_err(|why| format!("seed {seed}, round {round}, at {at}: {why}"))? {
                         replica = next;
                         break;
@@ -213,12 +213,12 @@ impl Fault {
 }
 
 /// Flips a bit in data that compaction must read, and flips it back after the cleaner has hit the corruption.
-fn damaged_runs(flaws: Flaws) -> Outcome {
+fn corruption_runs(flaws: Flaws) -> Outcome {
     for seed in seeds(24) {
-        let (mut replica, mut dice) = (Replica::cleaned(seed, 15)?, Dice(!seed));
+        let (mut replica, mut dice) = (Replica::cleaned(seed, 15)?, TestRng(!seed));
         while replica.is_done() {
             replica.write(&mut dice, 20)?;
-            replica.decide_all(Offset(0));
+            replica.set_full_target(Offset(0));
         }
 
         let (end, upto) = (replica.log.cleaned().end, replica.model.cleaning.upto);
@@ -262,7 +262,7 @@ fn a_kill_at_any_operation_leaves_the_old_segments_or_the_new() -> Outcome {
 
 #[test]
 fn damage_stops_the_cleaner_until_it_is_mended() -> Outcome {
-    damaged_runs(Flaws::NONE)
+    corruption_runs(Flaws::NONE)
 }
 
 #[test]
@@ -277,5 +277,5 @@ fn planted_bugs_are_caught() {
     for flaw in [Flaw::CleanedBytesUnsynced, Flaw::CleanedNameUnsynced] {
         caught(flaw, |flaws| Fault::PowerCut.at_every_operation(2, flaws));
     }
-    caught(Flaw::CleanerSkipsDamage, damaged_runs);
+    caught(Flaw::CleanerSkipsDamage, corruption_runs);
 }

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::error::CleanError;
-use super::filter::{Filter, Unpacked};
+use super::filter::{CompactionFilter, DecompressedBatch};
 use super::key_map::{KEY_BYTES, KeyMap};
 use super::set::CleanedState;
-use super::swap::Swap;
+use super::swap::SegmentSwap;
 use super::writer::SegmentWriter;
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{Offset, ProducerId};
@@ -18,13 +18,13 @@ use crate::log::partition_log::Log;
 use crate::protocol::batch::BatchHeader;
 
 /// The approximate maximum number of cleaned segments per log. Segments grow beyond `segment.bytes` to stay within this limit, because every swap writes the full segment list.
-const SEGMENTS: u64 = 256;
+const CLEANED_SEGMENTS_MAX: u64 = 256;
 /// The size of the offset range for which aborted transactions are looked up at once.
-const ABORTS_OFFSETS: i64 = if cfg!(test) { 7 } else { 1 << 16 };
+const ABORT_LOOKUP_OFFSETS: i64 = if cfg!(test) { 7 } else { 1 << 16 };
 
 /// The target of a compaction, as decided by the partition leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Cleaning {
+pub struct CompactionTarget {
     /// Below this offset, only the latest committed record of each key is kept. The offset is always a batch boundary.
     pub upto: Offset,
     /// The tombstone horizon. Below this offset, tombstones are also removed, as are the markers of transactions that have no records left. It is at most `upto`.
@@ -33,7 +33,7 @@ pub struct Cleaning {
     pub high_watermark: Offset,
 }
 
-impl Cleaning {
+impl CompactionTarget {
     /// Returns whether a log in the state `cleaned` has already reached this compaction target.
     #[must_use]
     pub fn is_done(&self, cleaned: CleanedState) -> bool {
@@ -60,19 +60,19 @@ pub struct CleanOptions {
 
 /// The result of one step of a compaction pass.
 #[derive(Default)]
-pub struct Step {
+pub struct CleanerStep {
     /// The number of bytes read.
     pub read_bytes: u64,
     /// The number of bytes written.
     pub written_bytes: u64,
     /// A swap that the caller must pass to [`Log::swap`] and wait for before the next step.
-    pub swap: Option<Swap>,
+    pub swap: Option<SegmentSwap>,
     /// Whether the pass ends with this step's swap. Another pass may be needed to reach the compaction target.
     pub is_last: bool,
 }
 
 /// An in-progress compaction pass. See the module documentation.
-pub struct Pass {
+pub struct CleanerPass {
     log: Arc<Log>,
     options: CleanOptions,
     /// The state of the cleaned segments when the pass started. Its swap count also includes this pass's own swaps.
@@ -83,17 +83,17 @@ pub struct Pass {
     left: Range<Offset>,
     /// Set during the mapping phase to the number of bytes, keyed records and keyless records read so far.
     mapping: Option<(u64, u64, u64)>,
-    filter: Filter,
-    aborts: Aborts,
+    filter: CompactionFilter,
+    aborts: AbortedTransactionFilter,
     out: Option<SegmentWriter>,
 }
 
-impl Pass {
+impl CleanerPass {
     /// Starts the next pass towards a compaction target. The target must be committed, flushed on this replica, and not yet [reached](Cleaning::is_done).
     ///
     /// # Errors
     /// Returns [`LogError::Damaged`] if the range that the pass would read has known corruption.
-    pub fn begin(log: &Arc<Log>, cleaning: Cleaning, mut options: CleanOptions) -> Result<Self, CleanError> {
+    pub fn begin(log: &Arc<Log>, cleaning: CompactionTarget, mut options: CleanOptions) -> Result<Self, CleanError> {
         let before = log.cleaned();
         let left = before.end..cleaning.upto.max(before.end);
         let dirty = log.damage().into_iter().filter(|it| it.offsets.start < left.end && it.offsets.end > left.start);
@@ -105,13 +105,13 @@ impl Pass {
             return Err(CleanError::Superseded);
         }
 
-        options.segment_bytes = options.segment_bytes.max(log.size_bytes() / SEGMENTS);
+        options.segment_bytes = options.segment_bytes.max(log.size_bytes() / CLEANED_SEGMENTS_MAX);
         let keys =
             usize::try_from(left.end.0 - left.start.0).unwrap_or(usize::MAX).min(options.memory_bytes / KEY_BYTES);
         let horizon = cleaning.horizon.max(before.horizon);
-        let filter = Filter::new(KeyMap::new(keys, &options.secret), horizon, options.flaws);
+        let filter = CompactionFilter::new(KeyMap::new(keys, &options.secret), horizon, options.flaws);
         let dirty = if options.flaws.has(Flaw::CleanerKeepsAborted) { Range::default() } else { left.clone() };
-        let aborts = Aborts { dirty, high_watermark: cleaning.high_watermark, ..Aborts::default() };
+        let aborts = AbortedTransactionFilter { dirty, high_watermark: cleaning.high_watermark, ..AbortedTransactionFilter::default() };
         Ok(Self {
             log: Arc::clone(log),
             options,
@@ -136,30 +136,30 @@ impl Pass {
     ///
     /// # Errors
     /// Fails if the log is closed or corrupt, its segments were replaced concurrently, or the disk is full or has failed. Any error aborts the pass.
-    pub fn step(&mut self) -> Result<Step, CleanError> {
+    pub fn step(&mut self) -> Result<CleanerStep, CleanError> {
         let swaps = self.before.swaps;
-        let step = if self.mapping.is_some() { self.map() } else { self.rewrite() };
+        let step = if self.mapping.is_some() { self.build_key_map() } else { self.rewrite() };
         match step {
             _ if self.log.is_closed() => Err(LogError::Closed.into()),
             _ if self.log.cleaned().swaps != swaps => Err(CleanError::Superseded),
             Err(CleanError::Log(LogError::Damaged(damage))) if self.options.flaws.has(Flaw::CleanerSkipsDamage) => {
                 self.left.start = damage.offsets.end.min(self.left.end);
-                Ok(Step::default())
+                Ok(CleanerStep::default())
             }
             step => step,
         }
     }
 
-    fn map(&mut self) -> Result<Step, CleanError> {
-        let Self { log, options, filter: Filter { newest, .. }, aborts, .. } = self;
+    fn build_key_map(&mut self) -> Result<CleanerStep, CleanError> {
+        let Self { log, options, filter: CompactionFilter { newest, .. }, aborts, .. } = self;
         let ((mut bytes, mut keyed, mut others), mut is_full) = (self.mapping.unwrap_or_default(), false);
         let scanned = log.scan(self.left.clone(), options.step_bytes, |header, batch| {
-            if header.is_control() || !aborts.counts(log, header)? {
+            if header.is_control() || !aborts.is_committed_or_marker(log, header)? {
                 return Ok(true);
             }
-            let Some(unpacked) = Unpacked::new(header, batch) else { return Ok(true) };
+            let Some(unpacked) = DecompressedBatch::new(header, batch) else { return Ok(true) };
             let count = usize::try_from(header.record_count).unwrap_or(0);
-            if !newest.has_room(count) {
+            if !newest.has_capacity(count) {
                 is_full = newest.keys() > 0;
                 if is_full {
                     return Ok(false);
@@ -177,18 +177,18 @@ impl Pass {
         (self.left.start, self.mapping) = (scanned.next, Some((bytes, keyed, others)));
         if is_full || self.left.is_empty() {
             let staying = self.filter.newest.keys() as u64 + others;
-            self.check_room(bytes.div_ceil((keyed + others).max(1)) * staying)?;
+            self.check_space(bytes.div_ceil((keyed + others).max(1)) * staying)?;
             (self.left, self.mapping) = (self.log.local_log_start_offset().min(scanned.next)..scanned.next, None);
         }
-        Ok(Step { read_bytes: scanned.bytes, ..Step::default() })
+        Ok(CleanerStep { read_bytes: scanned.bytes, ..CleanerStep::default() })
     }
 
     /// Checks that the disk has space for the surviving mapped records, and for one segment's old and new versions to coexist.
-    fn check_room(&self, staying: u64) -> Result<(), CleanError> {
-        self.log.check_room_to_clean(staying + self.log.cleaned_bytes().min(self.options.segment_bytes * 3 / 2))
+    fn check_space(&self, staying: u64) -> Result<(), CleanError> {
+        self.log.check_compaction_space(staying + self.log.cleaned_bytes().min(self.options.segment_bytes * 3 / 2))
     }
 
-    fn rewrite(&mut self) -> Result<Step, CleanError> {
+    fn rewrite(&mut self) -> Result<CleanerStep, CleanError> {
         let Self { log, options, filter, aborts, left, log_start, .. } = self;
         let out = match &mut self.out {
             Some(out) => out,
@@ -199,7 +199,7 @@ impl Pass {
 
         let size = out.size_bytes();
         let scanned = log.scan(left.clone(), options.step_bytes, |header, batch| {
-            if header.next_offset() > log_start.0 && aborts.counts(log, header)? {
+            if header.next_offset() > log_start.0 && aborts.is_committed_or_marker(log, header)? {
                 filter.write(header, batch, out)?;
             }
             Ok(true)
@@ -208,15 +208,15 @@ impl Pass {
 
         self.left.start = scanned.next;
         let ends = self.left.is_empty() || (scanned.ends_segment && !self.merges_next()?);
-        let step = if ends { self.end_segment()? } else { Step::default() };
-        Ok(Step { read_bytes: scanned.bytes, written_bytes, ..step })
+        let step = if ends { self.end_segment()? } else { CleanerStep::default() };
+        Ok(CleanerStep { read_bytes: scanned.bytes, written_bytes, ..step })
     }
 
     /// Returns whether the surviving records of the next segment should be merged into the current output file.
     fn merges_next(&self) -> Result<bool, CleanError> {
         let next = self.log.shared().readable_from(self.left.start).next().cloned();
         let (Some(out), Some(next)) = (&self.out, next) else { return Ok(true) };
-        if let (Some(span), Some(since)) = (self.options.span_ms, out.since())
+        if let (Some(span), Some(since)) = (self.options.span_ms, out.first_timestamp())
             && self.log.max_timestamp_of(&next)?.0.saturating_sub(since.0) > span
         {
             return Ok(false);
@@ -225,20 +225,20 @@ impl Pass {
         Ok(size < limit / 2 || size + next.lock().end.pos <= limit)
     }
 
-    fn end_segment(&mut self) -> Result<Step, CleanError> {
+    fn end_segment(&mut self) -> Result<CleanerStep, CleanError> {
         let (end, is_last) = (self.left.start, self.left.is_empty());
         let new = self.out.take().map(|out| out.finish(end, self.options.flaws)).transpose()?;
         let offsets = new.as_ref().map_or(end, |new| new.segment.name.first_offset)..end;
         let horizon = if is_last { self.horizon.min(end) } else { self.before.horizon };
-        let swap = Swap { after: Some(self.before.swaps), offsets, segments: Vec::from_iter(new), horizon };
+        let swap = SegmentSwap { after: Some(self.before.swaps), offsets, segments: Vec::from_iter(new), horizon };
         self.before.swaps += 1;
-        Ok(Step { swap: Some(swap), is_last, ..Step::default() })
+        Ok(CleanerStep { swap: Some(swap), is_last, ..CleanerStep::default() })
     }
 }
 
 /// Identifies batches that belong to aborted transactions.
 #[derive(Default)]
-struct Aborts {
+struct AbortedTransactionFilter {
     /// The offset range that may contain aborted batches.
     dirty: Range<Offset>,
     high_watermark: Offset,
@@ -248,9 +248,9 @@ struct Aborts {
     first_offsets: BTreeMap<(ProducerId, Offset), Offset>,
 }
 
-impl Aborts {
+impl AbortedTransactionFilter {
     /// Returns whether an entry is a transaction marker or a batch of committed records.
-    fn counts(&mut self, log: &Log, header: &BatchHeader) -> Result<bool, CleanError> {
+    fn is_committed_or_marker(&mut self, log: &Log, header: &BatchHeader) -> Result<bool, CleanError> {
         let (producer, offset) = (ProducerId(header.producer_id), Offset(header.base_offset));
         if kind_of(header).is_some() {
             return Ok(false);
@@ -260,7 +260,7 @@ impl Aborts {
         }
 
         if !self.known.contains(&offset) {
-            let range = offset..offset.plus(ABORTS_OFFSETS.min(self.dirty.end.0 - offset.0));
+            let range = offset..offset.plus(ABORT_LOOKUP_OFFSETS.min(self.dirty.end.0 - offset.0));
             let aborted = log.aborted(&range, self.high_watermark)?.into_iter();
             (self.first_offsets, self.known) =
                 (aborted.map(|it| ((it.producer, it.marker), it.first)).collect(), range);

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 
 use super::key_map::KEY_BYTES;
-use super::test_kit::{Dice, NOW, OPTIONS, Replica, keyed};
+use super::test_kit::{TestRng, NOW, OPTIONS, Replica, keyed};
 use super::test_model::Outcome;
 use super::test_reader::{fetch, rows_of};
-use super::{CleanError, CleanOptions, Cleaning, Pass, Swap};
+use super::{CleanError, CleanOptions, CompactionTarget, CleanerPass, SegmentSwap};
 use crate::ids::{Offset, Timestamp};
 use crate::log::disk::{Disk, Open};
-use crate::log::entry::Body;
+use crate::log::entry::EntryBody;
 use crate::log::test_kit::stamped;
-use crate::log::{LogError, Reading};
+use crate::log::{LogError, LogReadOutcome};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES, assemble};
 use crate::protocol::compression::Compression;
 
@@ -23,7 +23,7 @@ fn segments(batches: impl IntoIterator<Item = Bytes>) -> Outcome<Replica> {
         replica.log.roll()?;
     }
     replica.flush()?;
-    replica.decide_all(Offset(0));
+    replica.set_full_target(Offset(0));
     Ok(replica)
 }
 
@@ -32,7 +32,7 @@ fn distinct() -> Outcome<Replica> {
     segments((0..12_u8).map(|key| keyed([[key]], NOW + 1000 * i64::from(key))))
 }
 
-fn next_swap(pass: &mut Pass) -> Result<Swap, CleanError> {
+fn next_swap(pass: &mut CleanerPass) -> Result<SegmentSwap, CleanError> {
     loop {
         if let Some(swap) = pass.step()?.swap {
             return Ok(swap);
@@ -48,7 +48,7 @@ fn small_segments_are_merged_within_a_size_and_a_span_of_time() -> Outcome {
         replica.clean(CleanOptions { segment_bytes, span_ms, ..OPTIONS })?;
         assert_eq!((replica.cleaned_paths().len(), replica.log.cleaned_bytes()), (files, 12 * size));
         replica.check()?;
-        replica.decide_all(Offset(1));
+        replica.set_full_target(Offset(1));
         replica.clean(CleanOptions { segment_bytes: 1 << 20, ..OPTIONS })?;
         assert_eq!(replica.cleaned_paths().len(), 1, "cleaned segments are merged, too");
         replica.check()?;
@@ -99,9 +99,9 @@ fn a_batch_that_cannot_be_parsed_stays_and_supersedes_nothing() -> Outcome {
     for (header, records) in odd.into_iter().chain(codecs.map(|codec| (header.with_compression(codec), records))) {
         let batches = [keyed(["a"], NOW), assemble(&header, records).unwrap(), keyed(["b"], NOW)];
         let mut replica = Replica::new(0)?;
-        batches.iter().try_for_each(|batch| replica.append_entry(Body::Records(batch.clone())))?;
+        batches.iter().try_for_each(|batch| replica.append_entry(EntryBody::Records(batch.clone())))?;
         replica.flush()?;
-        replica.model.cleaning = Cleaning { upto: Offset(4), horizon: Offset(4), high_watermark: Offset(4) };
+        replica.model.cleaning = CompactionTarget { upto: Offset(4), horizon: Offset(4), high_watermark: Offset(4) };
         replica.clean(OPTIONS)?;
         let stored: Vec<_> = batches.iter().zip([0, 1, 3]).map(|(batch, at)| stamped(batch, at, 0)).collect();
         assert_eq!(replica.log.read_copy(Offset(0), usize::MAX, Offset(4))?.slices, stored, "{header:?}");
@@ -138,7 +138,7 @@ fn a_disk_that_fills_up_at_any_step_postpones_the_cleaning() -> Outcome {
         replica.check_files()?;
         replica.check_every(37)?;
         replica.disk.set_capacity(None);
-        replica.write(&mut Dice(0), 1)?;
+        replica.write(&mut TestRng(0), 1)?;
         replica.clean(OPTIONS)?;
         replica.check_every(37)?;
     }
@@ -182,10 +182,10 @@ fn of_two_swaps_at_once_the_second_is_superseded() -> Outcome {
 fn a_fetch_in_flight_goes_on_with_the_old_file() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
     let (all, old) = (Offset(0)..replica.model.end(), replica.cleaned_paths());
-    let Reading::NeedsDevice(cold) = replica.log.read(all.start, 1, all.end)? else { panic!("expected a cold read") };
+    let LogReadOutcome::NeedsDevice(cold) = replica.log.read(all.start, 1, all.end)? else { panic!("expected a cold read") };
     let fetched = fetch(&replica.log, &all, 1 << 20)?;
     let rows = rows_of(&fetched, all.start)?;
-    replica.decide_all(replica.model.last_stable());
+    replica.set_full_target(replica.model.last_stable());
     replica.clean(OPTIONS)?;
     assert!(replica.disk.open(&old[0], Open::ReadOnly).is_err());
     assert_eq!(rows_of(&fetched, all.start)?, rows);

@@ -3,28 +3,28 @@
 use std::sync::Arc;
 
 use super::set::CleanedSet;
-use super::test_kit::{Dice, OPTIONS, Replica};
+use super::test_kit::{TestRng, OPTIONS, Replica};
 use super::test_model::Outcome;
-use super::{CleanError, CleanOptions, CleanedCopy, Lent};
+use super::{CleanError, CleanOptions, CleanedCopy, CleanedChunk};
 use crate::ids::Offset;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
 use crate::log::journal::Journal;
 use crate::log::name::cleaned_directory;
-use crate::log::repair::{Examined, examine};
+use crate::log::repair::{ExaminedLog, examine};
 use crate::log::test_kit::PARTITION;
-use crate::log::{Log, LogConfig, LogError, OpenAfter};
+use crate::log::{Log, LogConfig, LogError, PreviousShutdown};
 use crate::protocol::batch::BatchHeader;
 
 fn complete(mut copy: CleanedCopy, lender: &Replica, borrower: &mut Replica) -> Result<(), CleanError> {
-    while !copy.wanted().is_empty() {
-        copy.take(&lender.log.lend_cleaned(copy.wanted(), 300)?)?;
+    while !copy.remaining_offsets().is_empty() {
+        copy.write_chunk(&lender.log.read_cleaned_chunk(copy.remaining_offsets(), 300)?)?;
     }
     borrower.swap(copy.into_swap())
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Harm {
+enum InjectedCorruption {
     Flip(u64),
     Shorten(u64),
     Remove,
@@ -32,18 +32,18 @@ enum Harm {
 }
 
 /// Calls `each` with several copies of the replica's disk. In each copy, the second cleaned segment is corrupted in a different way.
-fn harmed(whole: &Replica, each: impl Fn(MemDisk) -> Outcome) -> Outcome {
+fn for_each_corruption(whole: &Replica, each: impl Fn(MemDisk) -> Outcome) -> Outcome {
     let path = &whole.cleaned_paths()[1];
     let len = whole.log.readable_segments()[1].size_bytes;
     // The CRC does not cover the first 17 bytes of an entry.
-    let flips = (0..17).chain((17..len).step_by(13)).map(Harm::Flip);
-    for harm in flips.chain([0, 30, len / 2, len - 1].map(Harm::Shorten)).chain([Harm::Remove, Harm::RemoveAll]) {
+    let flips = (0..17).chain((17..len).step_by(13)).map(InjectedCorruption::Flip);
+    for harm in flips.chain([0, 30, len / 2, len - 1].map(InjectedCorruption::Shorten)).chain([InjectedCorruption::Remove, InjectedCorruption::RemoveAll]) {
         let disk = whole.disk.after_power_cut();
         match harm {
-            Harm::Flip(pos) => disk.flip_bit(path, pos, (pos % 8).try_into()?)?,
-            Harm::Shorten(len) => disk.open(path, Open::Existing)?.set_len(len)?,
-            Harm::Remove => disk.remove_file(path)?,
-            Harm::RemoveAll => disk.remove_dir_all(&cleaned_directory(PARTITION))?,
+            InjectedCorruption::Flip(pos) => disk.flip_bit(path, pos, (pos % 8).try_into()?)?,
+            InjectedCorruption::Shorten(len) => disk.open(path, Open::Existing)?.set_len(len)?,
+            InjectedCorruption::Remove => disk.remove_file(path)?,
+            InjectedCorruption::RemoveAll => disk.remove_dir_all(&cleaned_directory(PARTITION))?,
         }
         each(disk).map_err(|error| format!("{harm:?}: {error}"))?;
     }
@@ -53,21 +53,21 @@ fn harmed(whole: &Replica, each: impl Fn(MemDisk) -> Outcome) -> Outcome {
 #[test]
 fn a_copy_ends_with_the_same_records_although_the_lender_cleans_meanwhile() -> Outcome {
     for seed in 0..10 {
-        let (mut lender, mut dice) = (Replica::cleaned(seed, 30)?, Dice(seed));
+        let (mut lender, mut dice) = (Replica::cleaned(seed, 30)?, TestRng(seed));
         let mut borrower = Replica::cleaned(seed, 30)?;
         for replica in [&mut lender, &mut borrower] {
-            replica.write(&mut Dice(seed + 100), 15)?;
-            replica.decide_all(Offset(0));
+            replica.write(&mut TestRng(seed + 100), 15)?;
+            replica.set_full_target(Offset(0));
         }
         lender.clean(OPTIONS)?;
         let end = lender.log.cleaned().end;
         for replica in [&mut lender, &mut borrower] {
-            replica.write(&mut Dice(seed + 200), 15)?;
-            replica.decide_all(end);
+            replica.write(&mut TestRng(seed + 200), 15)?;
+            replica.set_full_target(end);
         }
         let (mut copy, mut pass) = (CleanedCopy::whole(&borrower.log, end), lender.begin(OPTIONS)?);
-        while !copy.wanted().is_empty() {
-            copy.take(&lender.log.lend_cleaned(copy.wanted(), dice.pick(&[1, 300]))?)?;
+        while !copy.remaining_offsets().is_empty() {
+            copy.write_chunk(&lender.log.read_cleaned_chunk(copy.remaining_offsets(), dice.pick(&[1, 300]))?)?;
             for _ in 0..dice.below(12) {
                 if !lender.is_done() {
                     lender.step(&mut pass)?;
@@ -118,15 +118,15 @@ fn a_copy_without_its_snapshot_counts_as_forgotten_entries() -> Outcome {
 fn what_is_lent_wrongly_is_refused() -> Outcome {
     let (lender, borrower) = (Replica::cleaned(1, 30)?, Replica::new(0)?);
     let end = lender.log.cleaned().end;
-    let good = lender.log.lend_cleaned(Offset(0)..end, 1 << 20)?;
-    let take = |lent: Lent| CleanedCopy::whole(&borrower.log, end).take(&lent);
+    let good = lender.log.read_cleaned_chunk(Offset(0)..end, 1 << 20)?;
+    let take = |lent: CleanedChunk| CleanedCopy::whole(&borrower.log, end).write_chunk(&lent);
     let is_refused = |lent| matches!(take(lent), Err(CleanError::Unfit(_)));
-    let with = |entries: Vec<u8>| Lent { entries: entries.into(), ..good.clone() };
+    let with = |entries: Vec<u8>| CleanedChunk { entries: entries.into(), ..good.clone() };
     take(good.clone())?;
-    assert!(is_refused(Lent { end: Offset(end.0 - 1), ..good.clone() }));
-    assert!(is_refused(Replica::cleaned(1, 10)?.log.lend_cleaned(Offset(0)..end, 300)?));
+    assert!(is_refused(CleanedChunk { end: Offset(end.0 - 1), ..good.clone() }));
+    assert!(is_refused(Replica::cleaned(1, 10)?.log.read_cleaned_chunk(Offset(0)..end, 300)?));
     for next in [i64::MIN, 0, 1, end.0 + 1, i64::MAX] {
-        assert!(is_refused(Lent { next: Offset(next), ..good.clone() }), "{next}");
+        assert!(is_refused(CleanedChunk { next: Offset(next), ..good.clone() }), "{next}");
     }
     assert!(is_refused(with(good.entries.repeat(2))));
     assert!(is_refused(with(good.entries[..good.entries.len() - 1].to_vec())));
@@ -152,16 +152,16 @@ fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
     let (whole, mut lender) = (Replica::cleaned(1, 30)?, Replica::written(1, 30)?);
     lender.clean(CleanOptions { segment_bytes: 1 << 20, ..OPTIONS })?;
     whole.scrub()?;
-    assert!(whole.log.cleaned_damage().is_empty() && CleanedCopy::of_damaged(&whole.log, Offset(0)).is_none());
-    harmed(&whole, |disk| {
+    assert!(whole.log.cleaned_damage().is_empty() && CleanedCopy::for_corrupt_segment(&whole.log, Offset(0)).is_none());
+    for_each_corruption(&whole, |disk| {
         let mut replica = Replica::open(disk, whole.model.clone())?;
         replica.scrub()?;
         let damage = replica.log.cleaned_damage().pop().ok_or("the scrub found no corruption")?;
         assert!(replica.rows().is_err() && replica.log.damage().is_empty());
         assert!(matches!(replica.begin(OPTIONS), Err(CleanError::Log(LogError::Damaged(_)))));
-        assert!(replica.log.lend_cleaned(damage.segment.first_offset..replica.log.cleaned().end, 1 << 20).is_err());
+        assert!(replica.log.read_cleaned_chunk(damage.segment.first_offset..replica.log.cleaned().end, 1 << 20).is_err());
         while let Some(damage) = replica.log.cleaned_damage().pop() {
-            let copy = CleanedCopy::of_damaged(&replica.log, damage.segment.first_offset).ok_or("no copy was started")?;
+            let copy = CleanedCopy::for_corrupt_segment(&replica.log, damage.segment.first_offset).ok_or("no copy was started")?;
             complete(copy, &lender, &mut replica)?;
         }
         replica.check_files()?;
@@ -175,8 +175,8 @@ fn the_scrub_finds_damage_and_a_copy_mends_it() -> Outcome {
 fn segments_of_a_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     let mut replica = Replica::cleaned(1, 30)?;
     let lost = replica.log.journal.group(PARTITION).cleaned.ok_or("the journal has no swap")?;
-    replica.write(&mut Dice(2), 30)?;
-    replica.decide_all(Offset(0));
+    replica.write(&mut TestRng(2), 30)?;
+    replica.set_full_target(Offset(0));
     replica.clean(OPTIONS)?;
     let newest = replica.cleaned_paths();
     let disk = replica.disk.after_power_cut();
@@ -195,7 +195,7 @@ fn segments_of_a_first_swap_that_the_journal_has_lost_are_kept() -> Outcome {
     let disk = replica.disk.after_power_cut();
     let journal = Journal::open(Arc::new(Replica::written(1, 30)?.disk.after_power_cut()))?;
     // This test does not care whether the log opens successfully.
-    drop(Log::open(Arc::new(disk.clone()), journal, PARTITION, LogConfig::default(), OpenAfter { clean: false }));
+    drop(Log::open(Arc::new(disk.clone()), journal, PARTITION, LogConfig::default(), PreviousShutdown { clean: false }));
     for path in replica.cleaned_paths() {
         assert!(disk.open(&format!("{path}.unlisted"), Open::ReadOnly)?.len()? > 0, "{path}");
     }
@@ -213,11 +213,11 @@ fn the_scrub_writes_again_what_is_whole_in_the_page_cache() -> Outcome {
 #[test]
 fn an_offline_repair_gives_up_only_what_is_damaged() -> Outcome {
     let look =
-        |disk: &MemDisk| -> Outcome<Examined> { Ok(examine(disk, &Journal::inspect(disk)?[&PARTITION], PARTITION)?) };
+        |disk: &MemDisk| -> Outcome<ExaminedLog> { Ok(examine(disk, &Journal::inspect(disk)?[&PARTITION], PARTITION)?) };
     let whole = Replica::cleaned(1, 30)?;
     let rows = whole.rows()?;
     assert_eq!(look(&whole.disk)?.holes, []);
-    harmed(&whole, |disk| {
+    for_each_corruption(&whole, |disk| {
         let found = look(&disk)?;
         let damage = &found.holes.first().ok_or("no corrupt range was found")?.damage;
         let is_all_there =
@@ -230,7 +230,7 @@ fn an_offline_repair_gives_up_only_what_is_damaged() -> Outcome {
         let mut left = rows.clone();
         left.retain(|row| !found.holes.iter().any(|hole| hole.damage.offsets.contains(&row.offset())));
         assert_eq!(replica.rows()?, left);
-        replica.decide_all(Offset(1));
+        replica.set_full_target(Offset(1));
         assert_eq!(replica.clean(OPTIONS)?, 1);
         Ok(())
     })

@@ -4,14 +4,14 @@ use std::ops::Range;
 
 use super::error::CleanError;
 use crate::ids::Offset;
-use crate::log::entry::{Fault, term_of};
+use crate::log::entry::{EntryFault, term_of};
 use crate::log::error::LogError;
 use crate::log::partition_log::Log;
 use crate::log::segment::entry_reader::EntryReader;
 use crate::protocol::batch::BatchHeader;
 
 /// The progress made by one scan step.
-pub(super) struct Scanned {
+pub(super) struct ScanProgress {
     pub(super) next: Offset,
     pub(super) bytes: u64,
     pub(super) ends_segment: bool,
@@ -24,28 +24,28 @@ impl Log {
         range: Range<Offset>,
         max_bytes: u64,
         mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<bool, CleanError>,
-    ) -> Result<Scanned, CleanError> {
+    ) -> Result<ScanProgress, CleanError> {
         let segment = self.shared().readable_from(range.start).next().cloned();
         let Some(segment) = segment.filter(|segment| segment.name.first_offset < range.end) else {
-            return Ok(Scanned { next: range.end, bytes: 0, ends_segment: true });
+            return Ok(ScanProgress { next: range.end, bytes: 0, ends_segment: true });
         };
 
         let (start, end) = (self.find_offset(&segment, range.start)?, segment.lock().end);
-        let (mut at, mut reader) = (start, EntryReader::in_steps(segment.file.as_ref(), end.pos).watched(&*segment));
+        let (mut at, mut reader) = (start, EntryReader::incremental(segment.file.as_ref(), end.pos).watched(&*segment));
         while at.offset < range.end.min(end.offset) && at.pos - start.pos < max_bytes {
             if at.pos >= end.pos {
                 self.note_missing(&segment, at, end);
                 return Err(LogError::Damaged(Box::new(segment.missing(at, end))).into());
             }
             let entry = reader.entry(at)?.and_then(|(header, next)| match self.term_in(&segment, at.index) {
-                Some(term) if term != term_of(&header) => Err(Fault::Epoch(header.leader_epoch)),
+                Some(term) if term != term_of(&header) => Err(EntryFault::Epoch(header.leader_epoch)),
                 Some(_) | None => Ok((header, next)),
             });
             let (header, next) = match entry {
                 Ok(entry) => entry,
                 Err(fault) => {
-                    let bad = self.record_damage(&segment, at, fault)?;
-                    return Err(LogError::Damaged(Box::new(segment.damage(bad))).into());
+                    let bad = self.record_corruption(&segment, at, fault)?;
+                    return Err(LogError::Damaged(Box::new(segment.corrupt_range(bad))).into());
                 }
             };
             if next.offset > at.offset.max(range.start) && !each(&header, reader.bytes(at.pos, header.size_bytes())?)? {
@@ -55,6 +55,6 @@ impl Log {
         }
 
         let next = at.offset.clamp(range.start, range.end);
-        Ok(Scanned { next, bytes: at.pos - start.pos, ends_segment: at.offset >= end.offset })
+        Ok(ScanProgress { next, bytes: at.pos - start.pos, ends_segment: at.offset >= end.offset })
     }
 }

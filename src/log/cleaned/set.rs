@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::manifest::{CleanedFile, Manifest};
 use crate::ids::Offset;
 use crate::log::disk::{Disk, Open};
-use crate::log::entry::{Fault, Point};
+use crate::log::entry::{EntryFault, SegmentPoint};
 use crate::log::name::{INDEX, LOG, SegmentName, UNLISTED};
-use crate::log::segment::{DamagedRange, Segment, path};
+use crate::log::segment::{CorruptSpan, Segment, path};
 use crate::log::set_aside;
 
 /// A point-in-time summary of a log's cleaned segments.
@@ -88,10 +88,10 @@ fn open(disk: &dyn Disk, dir: &str, listed: &CleanedFile) -> io::Result<Arc<Segm
     let is_short = file.len()? < listed.end.pos;
     let segment = Segment::cleaned(dir, listed.clone(), file);
     if is_short {
-        segment.lock().add_bad(DamagedRange {
-            from: Point::start_of(listed.name),
+        segment.lock().add_corruption(CorruptSpan {
+            from: SegmentPoint::start_of(listed.name),
             to: listed.end,
-            fault: Fault::Missing,
+            fault: EntryFault::Missing,
         });
     }
     Ok(segment)

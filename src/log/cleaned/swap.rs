@@ -14,7 +14,7 @@ use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 
 /// New, durable segments that will replace the cleaned segments in an offset range. Dropping the swap removes the new files.
-pub struct Swap {
+pub struct SegmentSwap {
     /// The swap count that the log must have for this swap to be valid, or `None` if the swap replaces all cleaned segments.
     pub(super) after: Option<u64>,
     pub(super) offsets: Range<Offset>,
@@ -22,7 +22,7 @@ pub struct Swap {
     pub(super) horizon: Offset,
 }
 
-impl Swap {
+impl SegmentSwap {
     /// Returns the segments that the log will have after the swap, and the segments that the swap removes.
     fn applied_to(&self, set: &CleanedSet) -> (Vec<Arc<Segment>>, Vec<Arc<Segment>>) {
         let stays = |segment: &Arc<Segment>| !self.offsets.contains(&segment.name.first_offset);
@@ -35,7 +35,7 @@ impl Swap {
 
 impl Log {
     /// Installs new cleaned segments without blocking. Calls `done` once the swap is durable and visible to readers.
-    pub fn swap(self: &Arc<Self>, swap: Swap, done: Box<dyn FnOnce(Result<(), CleanError>) + Send + Sync>) {
+    pub fn swap(self: &Arc<Self>, swap: SegmentSwap, done: Box<dyn FnOnce(Result<(), CleanError>) + Send + Sync>) {
         let log = Arc::clone(self);
         let mut shared = self.shared_mut();
         let set = &mut shared.cleaned;
@@ -80,7 +80,7 @@ impl Log {
         self.unload(&segments);
         let disk = self.disk();
         // Ignore errors: the next startup removes any leftover files.
-        self.background.later(&self.disk, move || segments.iter().for_each(|it| drop(it.remove(disk.as_ref()))));
+        self.background.schedule(&self.disk, move || segments.iter().for_each(|it| drop(it.remove(disk.as_ref()))));
     }
 
     /// Calls `done` once no swap of this log is being written to the journal. The files of a closed log must not be reopened before then.
@@ -93,11 +93,11 @@ impl Log {
 
     /// Returns a swap that deletes the cleaned segments below `log_start`, or `None` if there are none.
     #[must_use]
-    pub fn cleaned_before(&self, log_start: Offset) -> Option<Swap> {
+    pub fn cleaned_before(&self, log_start: Offset) -> Option<SegmentSwap> {
         let set = &self.shared().cleaned;
         let ends = set.segments.iter().map(|segment| segment.lock().end.offset);
         let offsets = Offset(0)..ends.take_while(|end| *end <= log_start).last()?;
-        Some(Swap { after: Some(set.state.swaps), offsets, segments: Vec::new(), horizon: set.state.horizon })
+        Some(SegmentSwap { after: Some(set.state.swaps), offsets, segments: Vec::new(), horizon: set.state.horizon })
     }
 
     /// Allows the Raft log to be purged up to `upto`, capped at the cleaned end offset. Returns whether the purge limit advanced.

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::test_model::{Model, Outcome, Row, ensure};
-use super::{CleanError, CleanOptions, Cleaning, Pass, Swap};
+use super::{CleanError, CleanOptions, CompactionTarget, CleanerPass, SegmentSwap};
 use crate::flaws::Flaws;
 use crate::ids::{Offset, ProducerIdentity, RaftIndex, Term, Timestamp};
 use crate::log::disk::Disk;
 use crate::log::disk::mem_disk::MemDisk;
-use crate::log::entry::{Body, RaftEntryKind};
+use crate::log::entry::{EntryBody, RaftEntryKind};
 use crate::log::journal::Journal;
 use crate::log::name::cleaned_directory;
 use crate::log::test_kit::{PARTITION, entry, stamped};
-use crate::log::{Checkpoint, Log, LogConfig, OpenAfter};
+use crate::log::{Checkpoint, Log, LogConfig, PreviousShutdown};
 use crate::protocol::batch::Attributes;
 use crate::protocol::compression::Compression;
 use crate::protocol::marker::Marker;
@@ -37,9 +37,9 @@ pub(super) const OPTIONS: CleanOptions = CleanOptions {
 };
 
 /// A seeded `SplitMix64` random number generator.
-pub(super) struct Dice(pub(super) u64);
+pub(super) struct TestRng(pub(super) u64);
 
-impl Dice {
+impl TestRng {
     pub(super) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let word = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -108,8 +108,8 @@ impl Replica {
     /// Creates a log of random batches, determined by `seed`, with a compaction target at the last stable offset.
     pub(super) fn written(seed: u64, batches: usize) -> Outcome<Self> {
         let mut this = Self::new(seed)?;
-        this.write(&mut Dice(seed), batches)?;
-        this.decide_all(Offset(0));
+        this.write(&mut TestRng(seed), batches)?;
+        this.set_full_target(Offset(0));
         Ok(this)
     }
 
@@ -125,7 +125,7 @@ impl Replica {
     pub(super) fn open(disk: MemDisk, mut model: Model) -> Outcome<Self> {
         let journal = Journal::open(Arc::new(disk.clone()))?;
         let config = LogConfig { segment_bytes: 700, ..LogConfig::default() };
-        let (log, found) = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, OpenAfter { clean: false })?;
+        let (log, found) = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, PreviousShutdown { clean: false })?;
         ensure!(!found.forgotten, "the log has lost acknowledged entries");
         ensure!(found.damage.is_empty(), "{:?}", found.damage);
         let state = log.state();
@@ -144,11 +144,11 @@ impl Replica {
 
     fn begin_term(&mut self) -> Outcome {
         self.model.terms.push((Term(self.model.terms.len() as u64 + 1), self.model.end()));
-        self.append_entry(Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() })
+        self.append_entry(EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() })
     }
 
     /// Appends an entry to the log without updating the model.
-    pub(super) fn append_entry(&self, body: Body) -> Outcome {
+    pub(super) fn append_entry(&self, body: EntryBody) -> Outcome {
         let index = self.log.state().last.map_or(0, |last| last.index.0 + 1);
         self.log.append(&[entry(self.model.terms.len() as u64, index, body)])?;
         Ok(())
@@ -161,7 +161,7 @@ impl Replica {
         let (at, epoch) = (self.model.end(), self.model.terms.len().try_into()?);
         self.model.rows.extend(Row::all_of(&stamped(&batch, at.0, epoch).into())?);
         self.model.batches.push(at);
-        self.append_entry(Body::Records(batch))
+        self.append_entry(EntryBody::Records(batch))
     }
 
     pub(super) fn flush(&mut self) -> Outcome {
@@ -175,7 +175,7 @@ impl Replica {
     }
 
     /// Appends random batches, occasionally starting a new term, and flushes them.
-    pub(super) fn write(&mut self, dice: &mut Dice, batches: usize) -> Outcome {
+    pub(super) fn write(&mut self, dice: &mut TestRng, batches: usize) -> Outcome {
         for _ in 0..batches {
             while dice.one_in(8) {
                 self.begin_term()?;
@@ -186,19 +186,19 @@ impl Replica {
     }
 
     /// Sets a compaction target that covers everything below the last stable offset.
-    pub(super) fn decide_all(&mut self, horizon: Offset) {
-        self.model.cleaning = Cleaning { upto: self.model.last_stable(), horizon, high_watermark: self.model.end() };
+    pub(super) fn set_full_target(&mut self, horizon: Offset) {
+        self.model.cleaning = CompactionTarget { upto: self.model.last_stable(), horizon, high_watermark: self.model.end() };
     }
 
-    pub(super) fn begin(&self, options: CleanOptions) -> Result<Pass, CleanError> {
-        Pass::begin(&self.log, self.model.cleaning, options)
+    pub(super) fn begin(&self, options: CleanOptions) -> Result<CleanerPass, CleanError> {
+        CleanerPass::begin(&self.log, self.model.cleaning, options)
     }
 
     pub(super) fn is_done(&self) -> bool {
         self.model.cleaning.is_done(self.log.cleaned())
     }
 
-    pub(super) fn swap(&mut self, swap: Swap) -> Result<(), CleanError> {
+    pub(super) fn swap(&mut self, swap: SegmentSwap) -> Result<(), CleanError> {
         let result = Arc::new(Mutex::<_>::new(None));
         let slot = Arc::clone(&result);
         self.log.swap(swap, Box::new(move |done| *slot.lock() = Some(done)));
@@ -210,7 +210,7 @@ impl Replica {
     }
 
     /// Runs one step of the pass and applies its swap. Returns whether the pass has more steps.
-    pub(super) fn step(&mut self, pass: &mut Pass) -> Result<bool, CleanError> {
+    pub(super) fn step(&mut self, pass: &mut CleanerPass) -> Result<bool, CleanError> {
         let step = pass.step()?;
         step.swap.map(|swap| self.swap(swap)).transpose()?;
         Ok(!step.is_last)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::Cleaning;
+use super::CompactionTarget;
 use crate::ids::{Offset, Term};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::marker::Marker;
@@ -77,7 +77,7 @@ pub(super) struct Model {
     pub(super) terms: Vec<(Term, Offset)>,
     pub(super) flushed: Offset,
     pub(super) log_start: Offset,
-    pub(super) cleaning: Cleaning,
+    pub(super) cleaning: CompactionTarget,
     /// The cleaned end offset after the last swap that was reported as complete.
     pub(super) swapped: Offset,
     /// The offsets that a reader has already observed as removed.
@@ -114,8 +114,8 @@ impl Model {
     }
 
     /// Returns the offsets that must survive compaction.
-    fn staying(&self) -> BTreeSet<Offset> {
-        let Cleaning { upto, horizon, .. } = self.cleaning;
+    fn surviving_offsets(&self) -> BTreeSet<Offset> {
+        let CompactionTarget { upto, horizon, .. } = self.cleaning;
         let newest: BTreeMap<_, _> = self.committed(upto).map(|row| (&row.record.key, row.offset())).collect();
         let mut staying = BTreeSet::new();
         for row in self.committed(upto) {
@@ -133,7 +133,7 @@ impl Model {
     /// Checks the records `seen` by a full read of the log against the model. Until compaction is done, the log may still hold records that compaction will remove.
     pub(super) fn check(&mut self, seen: &[Row], cleaned_end: Offset, is_done: bool) -> Outcome {
         ensure!(seen.is_sorted_by(|a, b| a.offset() < b.offset()), "time-travel: offsets are not increasing");
-        let (offsets, staying) = (seen.iter().map(Row::offset).collect::<BTreeSet<_>>(), self.staying());
+        let (offsets, staying) = (seen.iter().map(Row::offset).collect::<BTreeSet<_>>(), self.surviving_offsets());
         let lost: Vec<_> = staying.difference(&offsets).collect();
         ensure!(lost.is_empty(), "compaction-loss: offsets {lost:?} were lost by {:?}", self.cleaning);
 

@@ -9,22 +9,22 @@ use super::test_kit::Replica;
 use super::test_model::{Outcome, Row, ensure};
 use crate::ids::{Offset, Timestamp};
 use crate::log::name::{INDEX, LOG};
-use crate::log::{Fetched, Log, Reading, TimedOffset};
+use crate::log::{FetchedBatches, Log, LogReadOutcome, TimedOffset};
 use crate::protocol::batch::{BatchHeader, crc_matches};
 
 /// Performs one fetch, loading cold data into the page cache as needed.
-pub(super) fn fetch(log: &Log, range: &Range<Offset>, max_bytes: usize) -> Outcome<Fetched> {
+pub(super) fn fetch(log: &Log, range: &Range<Offset>, max_bytes: usize) -> Outcome<FetchedBatches> {
     for _ in 0..100 {
         match log.read(range.start, max_bytes, range.end)? {
-            Reading::Fetched(fetched) => return Ok(fetched),
-            Reading::NeedsDevice(cold) => drop(log.warm(cold)?),
+            LogReadOutcome::Fetched(fetched) => return Ok(fetched),
+            LogReadOutcome::NeedsDevice(cold) => drop(log.warm(cold)?),
         }
     }
     Err("the data is still cold after 100 attempts".into())
 }
 
 /// Returns the records of a fetch result at or after offset `from`.
-pub(super) fn rows_of(fetched: &Fetched, from: Offset) -> Outcome<Vec<Row>> {
+pub(super) fn rows_of(fetched: &FetchedBatches, from: Offset) -> Outcome<Vec<Row>> {
     let (mut bytes, mut all) = (Bytes::from(fetched.slices.concat()), Vec::new());
     while !bytes.is_empty() {
         let header = BatchHeader::parse(&bytes)?;

@@ -9,9 +9,9 @@ use super::error::CleanError;
 use super::manifest::CleanedFile;
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{LogId, Offset, RaftIndex, Term, Timestamp};
-use crate::log::append::room_for_batches;
+use crate::log::append::space_for_batches;
 use crate::log::disk::{DiskFile, Open};
-use crate::log::entry::{LostEntry, Point, term_of};
+use crate::log::entry::{LostEntry, SegmentPoint, term_of};
 use crate::log::error::LogError;
 use crate::log::index::Index;
 use crate::log::name::{INDEX, LOG, SegmentName, cleaned_directory};
@@ -25,22 +25,22 @@ const WRITE_BYTES: usize = 256 << 10;
 const SYNC_BYTES: u64 = 2 << 20;
 
 /// A guard that, when dropped, removes the files of a segment that the journal does not list yet.
-struct Unlisted(Option<(Arc<Log>, SegmentName)>);
+struct UnlistedSegmentGuard(Option<(Arc<Log>, SegmentName)>);
 
-impl Drop for Unlisted {
+impl Drop for UnlistedSegmentGuard {
     fn drop(&mut self) {
         let Some((log, name)) = self.0.take() else { return };
         let (disk, dir) = (log.disk(), cleaned_directory(log.id));
         // Ignore errors: the next startup removes any leftover files.
         let remove = move || [LOG, INDEX].iter().for_each(|suffix| drop(disk.remove_file(&path(&dir, name, suffix))));
-        log.background.later(&log.disk, remove);
+        log.background.schedule(&log.disk, remove);
     }
 }
 
 /// A durable segment that has not been swapped in yet.
 pub(super) struct NewSegment {
     pub(super) segment: Arc<Segment>,
-    unlisted: Unlisted,
+    unlisted: UnlistedSegmentGuard,
 }
 
 impl NewSegment {
@@ -53,7 +53,7 @@ impl NewSegment {
 pub(super) struct SegmentWriter {
     log: Arc<Log>,
     file: Arc<dyn DiskFile>,
-    unlisted: Unlisted,
+    unlisted: UnlistedSegmentGuard,
     /// The manifest metadata for the entries added so far.
     listed: CleanedFile,
     index: Index,
@@ -77,11 +77,11 @@ impl SegmentWriter {
             log.disk.create_dir_all(&dir)?;
             log.disk.open(&path(&dir, name, LOG), Open::New)
         })?;
-        let start = Point::start_of(name);
+        let start = SegmentPoint::start_of(name);
         Ok(Self {
             log: Arc::clone(log),
             file,
-            unlisted: Unlisted(Some((Arc::clone(log), name))),
+            unlisted: UnlistedSegmentGuard(Some((Arc::clone(log), name))),
             listed: CleanedFile { name, end: start, first_expiring: None, terms: Vec::new() },
             index: Index::new(start),
             buffer: Vec::new(),
@@ -95,40 +95,40 @@ impl SegmentWriter {
     }
 
     /// Returns the first batch timestamp in the segment, if any batch has one.
-    pub(super) fn since(&self) -> Option<Timestamp> {
+    pub(super) fn first_timestamp(&self) -> Option<Timestamp> {
         Some(self.index.first_timestamp()).filter(|time| time.0 >= 0)
     }
 
     /// Records that the segment has a tombstone or marker at `offset` that can be removed once the tombstone horizon passes it.
-    pub(super) fn expires(&mut self, offset: Offset) {
+    pub(super) fn record_expiring(&mut self, offset: Offset) {
         self.listed.first_expiring.get_or_insert(offset);
     }
 
     /// Appends a batch. `records` must be in stored (possibly compressed) form. The length and CRC in the header are recomputed.
-    pub(super) fn keep(&mut self, header: &BatchHeader, records: &[u8]) -> Result<(), CleanError> {
-        self.fill(Offset(header.base_offset))?;
+    pub(super) fn append_batch(&mut self, header: &BatchHeader, records: &[u8]) -> Result<(), CleanError> {
+        self.fill_gap(Offset(header.base_offset))?;
         let header = header.with_records(records.len()).ok_or(CleanError::Unfit("a batch is too long"))?;
         let start = self.buffer.len();
         self.buffer.extend_from_slice(&header.encode());
         self.buffer.extend_from_slice(records);
         stamp_crc(&mut self.buffer[start..]);
-        self.count(&header)?;
+        self.track_entry(&header)?;
         if self.buffer.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
     }
 
     /// Appends placeholder entries to fill the offset gap up to `next`.
-    fn fill(&mut self, next: Offset) -> Result<(), CleanError> {
+    fn fill_gap(&mut self, next: Offset) -> Result<(), CleanError> {
         while self.listed.end.offset < next {
-            let Point { index, offset, .. } = self.listed.end;
+            let SegmentPoint { index, offset, .. } = self.listed.end;
             let id = LogId { term: self.listed.term_at(index).unwrap_or(Term(0)), index };
             let entry = LostEntry::new(id, offset, (next.0 - offset.0).min(i32::MAX.into()), 0).header;
             self.buffer.extend_from_slice(&entry);
-            self.count(&BatchHeader::parse(&entry).expect("it was just encoded"))?;
+            self.track_entry(&BatchHeader::parse(&entry).expect("it was just encoded"))?;
         }
         Ok(())
     }
 
-    fn count(&mut self, header: &BatchHeader) -> Result<(), CleanError> {
+    fn track_entry(&mut self, header: &BatchHeader) -> Result<(), CleanError> {
         let at = self.listed.end;
         self.listed.end = at.step(header, u64::MAX).map_err(|_| CleanError::Unfit("batches overlap"))?;
         self.index.add(at, header, self.listed.end);
@@ -140,7 +140,7 @@ impl SegmentWriter {
 
     fn write(&mut self) -> Result<(), CleanError> {
         let bytes = self.buffer.len() as u64;
-        if room_for_batches(self.log.disk.space()?) < bytes {
+        if space_for_batches(self.log.disk.space()?) < bytes {
             return Err(CleanError::Room(2 * self.size_bytes()));
         }
         while_open(&self.log, || {
@@ -159,7 +159,7 @@ impl SegmentWriter {
 
     /// Ends the segment at offset `end` and makes it durable.
     pub(super) fn finish(mut self, end: Offset, flaws: Flaws) -> Result<NewSegment, CleanError> {
-        self.fill(end)?;
+        self.fill_gap(end)?;
         if self.listed.end.offset != end {
             return Err(CleanError::Unfit("a batch extends past the end of the segment"));
         }
@@ -188,12 +188,12 @@ impl Log {
     ///
     /// # Errors
     /// Returns [`CleanError::Room`] if there is not enough space, or any I/O error from the disk.
-    pub fn check_room_to_clean(&self, bytes: u64) -> Result<(), CleanError> {
-        if room_for_batches(self.disk.space()?) < bytes { Err(CleanError::Room(bytes)) } else { Ok(()) }
+    pub fn check_compaction_space(&self, bytes: u64) -> Result<(), CleanError> {
+        if space_for_batches(self.disk.space()?) < bytes { Err(CleanError::Room(bytes)) } else { Ok(()) }
     }
 }
 
 /// Runs `change` on the log's files unless the log is closed. The files of a closed log may already belong to another replica.
 fn while_open<T>(log: &Log, change: impl FnOnce() -> io::Result<T>) -> Result<T, CleanError> {
-    Ok(log.background.now(|| (!log.is_closed()).then(change)).flatten().ok_or(LogError::Closed)??)
+    Ok(log.background.run_now(|| (!log.is_closed()).then(change)).flatten().ok_or(LogError::Closed)??)
 }

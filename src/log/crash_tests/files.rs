@@ -6,7 +6,7 @@ use super::super::disk::{Disk, Open};
 use super::super::name::{CUT, LOG, SegmentName};
 use super::super::segment::path;
 use super::super::test_kit::PARTITION;
-use super::super::{Log, Recovered, directory};
+use super::super::{Log, LogRecoveryReport, directory};
 use crate::ids::LogId;
 
 /// The segment files of a log, each with its data length up to the last non-zero byte.
@@ -35,7 +35,7 @@ pub(super) fn check(
     before: &Files,
     disk: &dyn Disk,
     log: &Log,
-    recovered: &Recovered,
+    recovered: &LogRecoveryReport,
     anew: Option<LogId>,
 ) -> Result<(), String> {
     let segments = log.segments();

@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
-use super::super::entry::{Body, NewEntry, StoredEntry};
+use super::super::entry::{EntryBody, NewEntry, StoredEntry};
 use super::super::test_kit::stamped;
-use super::super::{Checkpoint, Log, LogError, Recovered};
+use super::super::{Checkpoint, Log, LogError, LogRecoveryReport};
 use crate::ids::{LogId, Offset, RaftIndex, Term};
 use crate::protocol::batch::BatchHeader;
 
 /// One possible history of the log, with all its entries, including purged ones.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Version {
+pub(super) struct LogHistory {
     /// The last entry of the received snapshot, if the log was reset to one. `origin_offset` is the offset after that entry.
     pub(super) origin: Option<LogId>,
     origin_offset: Offset,
@@ -19,7 +19,7 @@ pub(super) struct Version {
     pub(in crate::log) durable: usize,
 }
 
-impl Version {
+impl LogHistory {
     pub(super) fn behind(id: LogId, offset: Offset) -> Self {
         Self { origin: Some(id), origin_offset: offset, ..Self::default() }
     }
@@ -54,17 +54,17 @@ impl Version {
 /// Returns the offset after an entry.
 fn behind(entry: &StoredEntry) -> Offset {
     match &entry.body {
-        Body::Records(batch) => Offset(BatchHeader::parse(batch).expect("a batch").next_offset()),
-        Body::Raft { .. } => entry.base_offset,
+        EntryBody::Records(batch) => Offset(BatchHeader::parse(batch).expect("a batch").next_offset()),
+        EntryBody::Raft { .. } => entry.base_offset,
     }
 }
 
 /// The expected state of the log, including the alternatives that a crash may produce.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
-    pub(super) now: Version,
+    pub(super) now: LogHistory,
     /// Earlier histories that a crash may restore, because the truncation that replaced them has not returned yet.
-    pub(super) before: Vec<Version>,
+    pub(super) before: Vec<LogHistory>,
     /// The highest term of any truncated entry. Later entries come from a new leader and need a higher term.
     ended: Term,
     pub(super) committed: Option<LogId>,
@@ -81,7 +81,7 @@ impl Model {
     pub(super) fn append(&mut self, entry: &NewEntry) {
         let base_offset = self.now.next_offset();
         let body = match &entry.body {
-            Body::Records(batch) => Body::Records(stamped(batch, base_offset.0, entry.id.term.epoch()).into()),
+            EntryBody::Records(batch) => EntryBody::Records(stamped(batch, base_offset.0, entry.id.term.epoch()).into()),
             raft => raft.clone(),
         };
         self.now.entries.push(StoredEntry { id: entry.id, base_offset, body });
@@ -104,9 +104,9 @@ impl Model {
     }
 
     /// Resets the log to a snapshot from another replica. Until the snapshot is durable, a crash may restore the old history.
-    pub(super) fn begin_anew(&mut self, id: LogId, offset: Offset) {
+    pub(super) fn reset_to_snapshot(&mut self, id: LogId, offset: Offset) {
         self.end_term();
-        self.before.push(std::mem::replace(&mut self.now, Version::behind(id, offset)));
+        self.before.push(std::mem::replace(&mut self.now, LogHistory::behind(id, offset)));
     }
 
     /// Records that a flush reported the entries up to `upto` as durable.
@@ -115,14 +115,14 @@ impl Model {
     }
 
     /// Compares the log with each possible history, and continues with the one that matches.
-    pub(super) fn check(&mut self, log: &Log, recovered: &Recovered) -> Result<(), String> {
+    pub(super) fn check(&mut self, log: &Log, recovered: &LogRecoveryReport) -> Result<(), String> {
         if recovered.forgotten || !recovered.damage.is_empty() {
             return Err(format!("unexpected lost entries or corruption: {recovered:?}"));
         }
         self.check_purged(log)?;
 
         let state = log.state();
-        let candidates: Vec<Version> = self.before.iter().rev().chain([&self.now]).rev().cloned().collect();
+        let candidates: Vec<LogHistory> = self.before.iter().rev().chain([&self.now]).rev().cloned().collect();
         let mut why = Vec::new();
         let found = candidates.into_iter().find_map(|version| match fits(&version, log) {
             Ok(count) => {
@@ -166,7 +166,7 @@ impl Model {
         Ok(())
     }
 
-    fn check_checkpoint(&self, recovered: &Recovered) -> Result<(), String> {
+    fn check_checkpoint(&self, recovered: &LogRecoveryReport) -> Result<(), String> {
         let found = recovered.checkpoint.as_ref();
         if found.is_some_and(|found| !self.checkpoints.contains(found)) {
             return Err(format!("recovered a checkpoint that was never stored: {found:?}"));
@@ -179,7 +179,7 @@ impl Model {
 }
 
 /// Returns the number of entries of `version` that the log contains, or an error if the log is not a valid prefix of that history.
-fn fits(version: &Version, log: &Log) -> Result<usize, String> {
+fn fits(version: &LogHistory, log: &Log) -> Result<usize, String> {
     let state = log.state();
     let first = state.purged.map_or(version.first(), |purged| purged.index.next().max(version.first()));
     let next = state.last.map_or(version.first(), |last| last.index.next());
@@ -215,8 +215,8 @@ fn fits(version: &Version, log: &Log) -> Result<usize, String> {
 fn served(entries: &[StoredEntry], log: &Log) -> Result<(), String> {
     let (from, end) = (log.local_log_start_offset(), log.state().log_end_offset);
     let batches = entries.iter().filter(|entry| entry.base_offset >= from).filter_map(|entry| match &entry.body {
-        Body::Records(batch) => Some(batch.clone()),
-        Body::Raft { .. } => None,
+        EntryBody::Records(batch) => Some(batch.clone()),
+        EntryBody::Raft { .. } => None,
     });
     let expected: Vec<Bytes> = batches.collect();
     let read = log.read_copy(from, usize::MAX, end).map_err(|error| format!("cannot be served: {error}"))?;

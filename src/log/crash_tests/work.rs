@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::super::entry::{Body, NewEntry, RaftEntryKind};
-use super::super::journal::{Done, Journal};
+use super::super::entry::{EntryBody, NewEntry, RaftEntryKind};
+use super::super::journal::{JournalCallback, Journal};
 use super::super::mem_disk::MemDisk;
 use super::super::test_kit::{PARTITION, batch};
 use super::super::{Checkpoint, FlushPlan, Log, LogError};
@@ -17,7 +17,7 @@ use crate::sync::Mutex;
 /// The maximum number of steps in a run that shuts down cleanly.
 const STEPS: u64 = 60;
 
-pub(super) struct Life<'a> {
+pub(super) struct ProcessRun<'a> {
     pub(super) disk: &'a MemDisk,
     pub(super) journal: Arc<Journal>,
     pub(super) log: Log,
@@ -26,19 +26,19 @@ pub(super) struct Life<'a> {
     pub(super) trace: bool,
 }
 
-type Answer = Arc<Mutex<Option<bool>>>;
+type CallbackResult = Arc<Mutex<Option<bool>>>;
 
-fn answer() -> (Done, Answer) {
-    let answer = Answer::default();
+fn callback() -> (JournalCallback, CallbackResult) {
+    let answer = CallbackResult::default();
     let told = Arc::clone(&answer);
     (Box::new(move |result| *told.lock() = Some(result.is_ok())), answer)
 }
 
-fn is_ok(answer: &Answer) -> bool {
+fn is_ok(answer: &CallbackResult) -> bool {
     *answer.lock() == Some(true)
 }
 
-impl Life<'_> {
+impl ProcessRun<'_> {
     /// Runs random operations until the injected crash occurs or, if `stop` is set, for a limited number of steps. Returns whether the log was closed cleanly.
     pub(super) fn work(&mut self, stop: bool) -> Result<bool, String> {
         let steps = if stop { self.rng.below(STEPS) } else { 10 * STEPS };
@@ -101,10 +101,10 @@ impl Life<'_> {
                 term = term.next();
             }
             let body = match self.rng.below(10) {
-                0..=1 => Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() },
-                2 => Body::Raft { kind: RaftEntryKind::Command, body: Bytes::from(vec![7; self.small(300)]) },
-                3 => Body::Records(batch(self.rng.below(1 << 40), 1 + self.small(3), self.small(5000))),
-                _ => Body::Records(batch(self.rng.below(1 << 40), 1 + self.small(2), self.small(300))),
+                0..=1 => EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() },
+                2 => EntryBody::Raft { kind: RaftEntryKind::Command, body: Bytes::from(vec![7; self.small(300)]) },
+                3 => EntryBody::Records(batch(self.rng.below(1 << 40), 1 + self.small(3), self.small(5000))),
+                _ => EntryBody::Records(batch(self.rng.below(1 << 40), 1 + self.small(2), self.small(300))),
             };
             entries.push(NewEntry { id: LogId { term, index }, body });
             index = index.next();
@@ -208,7 +208,7 @@ impl Life<'_> {
         }
         self.say(|| format!("checkpoint {id}"));
         self.model.checkpoints.push(checkpoint.clone());
-        let (done, told) = answer();
+        let (done, told) = callback();
         self.log.put_checkpoint(checkpoint, done)?;
         if self.rng.chance(70) {
             self.disk.run_all();
@@ -236,7 +236,7 @@ impl Life<'_> {
     }
 
     fn sync_journal(&mut self) {
-        let (done, told) = answer();
+        let (done, told) = callback();
         let purged = self.log.state().purged;
         self.journal.sync(done);
         self.disk.run_all();
@@ -262,8 +262,8 @@ impl Life<'_> {
         };
         self.say(|| format!("receive {id}"));
         self.model.checkpoints.push(checkpoint.clone());
-        let (done, told) = answer();
-        self.model.begin_anew(id, next_offset);
+        let (done, told) = callback();
+        self.model.reset_to_snapshot(id, next_offset);
         self.model.purged = Some(id);
         self.model.committed = Some(id);
         self.journal.put_checkpoint(PARTITION, checkpoint, done);

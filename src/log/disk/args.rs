@@ -37,6 +37,6 @@ pub(super) fn end_of(pos: u64, len: u64) -> io::Result<u64> {
 }
 
 /// Converts an in-memory length to a file length.
-pub(super) fn wide(len: usize) -> u64 {
+pub(super) fn to_file_len(len: usize) -> u64 {
     u64::try_from(len).expect("a length fits u64")
 }

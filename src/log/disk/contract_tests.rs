@@ -10,16 +10,16 @@ use crate::log::disk::mmap::{MmapDisk, MmapOptions};
 use crate::log::disk::{DirEntry, Disk, DiskFile, Lane, Open};
 
 /// A disk under test, with a function that runs its queued jobs.
-struct Subject {
+struct DiskUnderTest {
     disk: Arc<dyn Disk>,
     run_jobs: Box<dyn Fn()>,
     _keep: Box<dyn Any>,
 }
 
-fn mem() -> Subject {
+fn mem() -> DiskUnderTest {
     let disk = MemDisk::queued();
     let jobs = disk.clone();
-    Subject {
+    DiskUnderTest {
         disk: Arc::new(disk),
         run_jobs: Box::new(move || {
             jobs.run_all();
@@ -28,18 +28,18 @@ fn mem() -> Subject {
     }
 }
 
-fn real(options: MmapOptions) -> Subject {
+fn real(options: MmapOptions) -> DiskUnderTest {
     let dir = tempfile::tempdir().unwrap();
     let disk = MmapDisk::open(dir.path().join("data"), options).unwrap();
-    Subject { disk: Arc::new(disk), run_jobs: Box::new(|| {}), _keep: Box::new(dir) }
+    DiskUnderTest { disk: Arc::new(disk), run_jobs: Box::new(|| {}), _keep: Box::new(dir) }
 }
 
-fn mmap() -> Subject {
+fn mmap() -> DiskUnderTest {
     real(MmapOptions::default())
 }
 
 /// Creates an `MmapDisk` that evicts descriptors and maps as early as possible and uses the smallest possible maps.
-fn tiny_mmap() -> Subject {
+fn tiny_mmap() -> DiskUnderTest {
     real(MmapOptions { open_files: 0, maps: 0, map_step_bytes: 1, flush_threads: 1, ..MmapOptions::default() })
 }
 
@@ -100,11 +100,11 @@ fn get(file: &dyn DiskFile, pos: u64, len: usize) -> Vec<u8> {
     buf
 }
 
-fn new(on: &Subject, path: &str) -> Arc<dyn DiskFile> {
+fn new(on: &DiskUnderTest, path: &str) -> Arc<dyn DiskFile> {
     on.disk.open(path, Open::New).unwrap()
 }
 
-fn open(on: &Subject, path: &str) -> Arc<dyn DiskFile> {
+fn open(on: &DiskUnderTest, path: &str) -> Arc<dyn DiskFile> {
     on.disk.open(path, Open::Existing).unwrap()
 }
 
@@ -112,18 +112,18 @@ fn kind<T>(result: std::io::Result<T>) -> ErrorKind {
     result.err().expect("an error was expected").kind()
 }
 
-fn names(on: &Subject, dir: &str) -> Vec<String> {
+fn names(on: &DiskUnderTest, dir: &str) -> Vec<String> {
     on.disk.list(dir).unwrap().into_iter().map(|entry| entry.name).collect()
 }
 
-fn a_new_file_is_empty_and_must_not_exist(on: &Subject) {
+fn a_new_file_is_empty_and_must_not_exist(on: &DiskUnderTest) {
     let file = new(on, "a");
     assert_eq!(file.len().unwrap(), 0);
     assert!(file.is_empty().unwrap());
     assert_eq!(kind(on.disk.open("a", Open::New)), ErrorKind::AlreadyExists);
 }
 
-fn an_existing_file_must_exist(on: &Subject) {
+fn an_existing_file_must_exist(on: &DiskUnderTest) {
     on.disk.create_dir_all("d").unwrap();
     for how in [Open::Existing, Open::ReadOnly] {
         assert_eq!(kind(on.disk.open("a", how)), ErrorKind::NotFound);
@@ -133,7 +133,7 @@ fn an_existing_file_must_exist(on: &Subject) {
     assert_eq!(kind(on.disk.open("nowhere/a", Open::New)), ErrorKind::NotFound);
 }
 
-fn written_bytes_are_readable_at_once_through_any_handle(on: &Subject) {
+fn written_bytes_are_readable_at_once_through_any_handle(on: &DiskUnderTest) {
     let (one, two) = (new(on, "a"), open(on, "a"));
     let three = on.disk.open("a", Open::ReadOnly).unwrap();
     put(&*one, 0, b"hello world");
@@ -145,7 +145,7 @@ fn written_bytes_are_readable_at_once_through_any_handle(on: &Subject) {
     }
 }
 
-fn many_buffers_are_written_one_behind_the_other(on: &Subject) {
+fn many_buffers_are_written_one_behind_the_other(on: &DiskUnderTest) {
     let file = new(on, "a");
     let parts: Vec<Vec<u8>> = (0..3000_u32).map(|i| i.to_le_bytes()[..1 + i as usize % 4].to_vec()).collect();
     let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
@@ -158,14 +158,14 @@ fn many_buffers_are_written_one_behind_the_other(on: &Subject) {
     assert_eq!(file.len().unwrap(), 5 + whole.len() as u64, "an empty write must not change the length");
 }
 
-fn a_gap_reads_as_zeros(on: &Subject) {
+fn a_gap_reads_as_zeros(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 10_000, b"x");
     assert_eq!(get(&*file, 0, 10_000), vec![0; 10_000]);
     assert_eq!(get(&*file, 10_000, 1), b"x");
 }
 
-fn reading_stops_at_the_end_of_the_file(on: &Subject) {
+fn reading_stops_at_the_end_of_the_file(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, &[7; 1000]);
     assert_eq!(get(&*file, 990, 100), [7; 10]);
@@ -174,7 +174,7 @@ fn reading_stops_at_the_end_of_the_file(on: &Subject) {
     assert_eq!(get(&*file, 3, 0), b"");
 }
 
-fn a_read_only_handle_refuses_changes(on: &Subject) {
+fn a_read_only_handle_refuses_changes(on: &DiskUnderTest) {
     put(&*new(on, "a"), 0, b"abc");
     let file = on.disk.open("a", Open::ReadOnly).unwrap();
     assert_eq!(kind(file.write_at(0, &[IoSlice::new(b"x")])), ErrorKind::PermissionDenied);
@@ -185,7 +185,7 @@ fn a_read_only_handle_refuses_changes(on: &Subject) {
     assert_eq!(get(&*file, 0, 9), b"xyz", "another handle to the same file can still write");
 }
 
-fn allocating_leaves_the_length_alone(on: &Subject) {
+fn allocating_leaves_the_length_alone(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, b"abc");
     file.allocate(0, 1 << 20).unwrap();
@@ -196,7 +196,7 @@ fn allocating_leaves_the_length_alone(on: &Subject) {
     assert_eq!(get(&*file, 3, 200_000)[..99_997], vec![0; 99_997]);
 }
 
-fn set_len_cuts_and_extends_with_zeros(on: &Subject) {
+fn set_len_cuts_and_extends_with_zeros(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, &[9; 5000]);
     file.set_len(700).unwrap();
@@ -210,7 +210,7 @@ fn set_len_cuts_and_extends_with_zeros(on: &Subject) {
     assert!(file.is_empty().unwrap());
 }
 
-fn views_show_what_was_written_and_grow_with_the_file(on: &Subject) {
+fn views_show_what_was_written_and_grow_with_the_file(on: &DiskUnderTest) {
     let file = new(on, "a");
     let piece: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     let mut views = Vec::new();
@@ -226,7 +226,7 @@ fn views_show_what_was_written_and_grow_with_the_file(on: &Subject) {
     assert_eq!(file.view(0, 0).unwrap(), &b""[..]);
 }
 
-fn views_outlive_their_file(on: &Subject) {
+fn views_outlive_their_file(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, b"kept");
     let view = file.view(0, 4).unwrap();
@@ -240,14 +240,14 @@ fn views_outlive_their_file(on: &Subject) {
     assert_eq!(view, &b"kept"[..]);
 }
 
-fn views_of_one_file_share_memory_or_are_equal(on: &Subject) {
+fn views_of_one_file_share_memory_or_are_equal(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, &[5; 8192]);
     let (one, two) = (file.view(100, 50).unwrap(), open(on, "a").view(100, 50).unwrap());
     assert_eq!(one, two);
 }
 
-fn fresh_bytes_are_resident_and_eviction_keeps_them_readable(on: &Subject) {
+fn fresh_bytes_are_resident_and_eviction_keeps_them_readable(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, &[3; 100_000]);
     assert!(file.resident(0, 100_000).unwrap());
@@ -258,14 +258,14 @@ fn fresh_bytes_are_resident_and_eviction_keeps_them_readable(on: &Subject) {
     assert!(file.resident(0, 100_000).unwrap(), "a read loads pages into the page cache");
 }
 
-fn unsynced_bytes_survive_eviction(on: &Subject) {
+fn unsynced_bytes_survive_eviction(on: &DiskUnderTest) {
     let file = new(on, "a");
     put(&*file, 0, &[3; 10_000]);
     file.evict().unwrap();
     assert_eq!(get(&*file, 0, 10_000), [3; 10_000]);
 }
 
-fn sync_and_sync_dir_succeed_on_a_healthy_disk(on: &Subject) {
+fn sync_and_sync_dir_succeed_on_a_healthy_disk(on: &DiskUnderTest) {
     on.disk.create_dir_all("d/e").unwrap();
     let file = new(on, "d/e/a");
     file.sync().unwrap();
@@ -278,7 +278,7 @@ fn sync_and_sync_dir_succeed_on_a_healthy_disk(on: &Subject) {
     assert_eq!(kind(on.disk.sync_dir("nowhere")), ErrorKind::NotFound);
 }
 
-fn directories_are_created_with_their_parents_and_listed_in_order(on: &Subject) {
+fn directories_are_created_with_their_parents_and_listed_in_order(on: &DiskUnderTest) {
     on.disk.create_dir_all("x/y/z").unwrap();
     on.disk.create_dir_all("x/y/z").unwrap();
     on.disk.create_dir_all("x/y").unwrap();
@@ -293,7 +293,7 @@ fn directories_are_created_with_their_parents_and_listed_in_order(on: &Subject) 
     assert_eq!(on.disk.list("x/y/z").unwrap(), []);
 }
 
-fn listing_what_is_not_a_directory_fails(on: &Subject) {
+fn listing_what_is_not_a_directory_fails(on: &DiskUnderTest) {
     new(on, "a");
     assert_eq!(kind(on.disk.list("a")), ErrorKind::NotADirectory);
     assert_eq!(kind(on.disk.list("b")), ErrorKind::NotFound);
@@ -301,7 +301,7 @@ fn listing_what_is_not_a_directory_fails(on: &Subject) {
     assert!(on.disk.create_dir_all("a/b").is_err());
 }
 
-fn renaming_replaces_a_file_and_handles_follow(on: &Subject) {
+fn renaming_replaces_a_file_and_handles_follow(on: &DiskUnderTest) {
     on.disk.create_dir_all("d").unwrap();
     let (a, b) = (new(on, "a"), new(on, "d/b"));
     put(&*a, 0, b"from a");
@@ -316,7 +316,7 @@ fn renaming_replaces_a_file_and_handles_follow(on: &Subject) {
     assert!(on.disk.rename("d/b", "nowhere/b").is_err());
 }
 
-fn renaming_a_directory_moves_what_is_in_it(on: &Subject) {
+fn renaming_a_directory_moves_what_is_in_it(on: &DiskUnderTest) {
     on.disk.create_dir_all("old/sub").unwrap();
     let file = new(on, "old/sub/a");
     put(&*file, 0, b"abc");
@@ -327,7 +327,7 @@ fn renaming_a_directory_moves_what_is_in_it(on: &Subject) {
     assert_eq!(kind(on.disk.open("old/sub/a", Open::Existing)), ErrorKind::NotFound);
 }
 
-fn removing_needs_the_right_kind(on: &Subject) {
+fn removing_needs_the_right_kind(on: &DiskUnderTest) {
     on.disk.create_dir_all("d").unwrap();
     new(on, "a");
     let inside = new(on, "d/x");
@@ -343,7 +343,7 @@ fn removing_needs_the_right_kind(on: &Subject) {
     assert_eq!(names(on, ""), ["a", "d"]);
 }
 
-fn a_removed_name_can_be_created_again(on: &Subject) {
+fn a_removed_name_can_be_created_again(on: &DiskUnderTest) {
     let old = new(on, "a");
     put(&*old, 0, b"old");
     on.disk.remove_file("a").unwrap();
@@ -355,7 +355,7 @@ fn a_removed_name_can_be_created_again(on: &Subject) {
     assert_eq!(get(&*open(on, "a"), 0, 9), b"new");
 }
 
-fn removing_a_directory_takes_all_below_it(on: &Subject) {
+fn removing_a_directory_takes_all_below_it(on: &DiskUnderTest) {
     on.disk.create_dir_all("d/e/f").unwrap();
     on.disk.create_dir_all("dd").unwrap();
     for name in ["d/a", "d/e/b", "d/e/f/c", "dd/x"] {
@@ -371,13 +371,13 @@ fn removing_a_directory_takes_all_below_it(on: &Subject) {
     assert_eq!(get(&*open(on, "dd/x"), 0, 9), b"dd/x");
 }
 
-fn space_is_plausible(on: &Subject) {
+fn space_is_plausible(on: &DiskUnderTest) {
     let space = on.disk.space().unwrap();
     assert!(space.total_bytes > 0);
     assert!(space.free_bytes <= space.total_bytes);
 }
 
-fn a_lock_is_held_once_and_freed_on_drop(on: &Subject) {
+fn a_lock_is_held_once_and_freed_on_drop(on: &DiskUnderTest) {
     let guard = on.disk.lock("LOCK").unwrap();
     assert_eq!(kind(on.disk.lock("LOCK")), ErrorKind::WouldBlock);
     let other = on.disk.lock("OTHER").unwrap();
@@ -387,7 +387,7 @@ fn a_lock_is_held_once_and_freed_on_drop(on: &Subject) {
     assert_eq!(names(on, ""), ["LOCK", "OTHER"]);
 }
 
-fn every_offloaded_job_runs_once(on: &Subject) {
+fn every_offloaded_job_runs_once(on: &DiskUnderTest) {
     let ran = Arc::new(AtomicUsize::new(0));
     let (done, all) = mpsc::channel();
     for i in 0..300 {
@@ -405,7 +405,7 @@ fn every_offloaded_job_runs_once(on: &Subject) {
     assert_eq!(ran.load(Ordering::SeqCst), 300);
 }
 
-fn a_job_may_use_the_disk_and_offload_more(on: &Subject) {
+fn a_job_may_use_the_disk_and_offload_more(on: &DiskUnderTest) {
     let (done, all) = mpsc::channel();
     let disk = Arc::clone(&on.disk);
     on.disk.offload(
@@ -425,7 +425,7 @@ fn a_job_may_use_the_disk_and_offload_more(on: &Subject) {
     assert_eq!(get(&*open(on, "a"), 0, 99), b"from a job");
 }
 
-fn paths_that_leave_the_directory_are_refused(on: &Subject) {
+fn paths_that_leave_the_directory_are_refused(on: &DiskUnderTest) {
     for path in ["/a", "../a", "d/../a", "./a", "a//b", "a/", "nul\0", "..", "."] {
         assert_eq!(kind(on.disk.open(path, Open::New)), ErrorKind::InvalidInput, "{path:?}");
         assert_eq!(kind(on.disk.create_dir_all(path)), ErrorKind::InvalidInput, "{path:?}");
@@ -442,7 +442,7 @@ fn paths_that_leave_the_directory_are_refused(on: &Subject) {
     assert_eq!(names(on, ""), Vec::<String>::new());
 }
 
-fn absurd_positions_are_errors(on: &Subject) {
+fn absurd_positions_are_errors(on: &DiskUnderTest) {
     let file = new(on, "a");
     assert_eq!(kind(file.write_at(u64::MAX - 1, &[IoSlice::new(b"abc")])), ErrorKind::InvalidInput);
     assert_eq!(kind(file.write_at(i64::MAX as u64, &[IoSlice::new(b"abc")])), ErrorKind::InvalidInput);

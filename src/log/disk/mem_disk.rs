@@ -246,7 +246,7 @@ impl MemDisk {
     }
 
     /// Sets whether a power failure loses all unsynced data instead of a random subset.
-    pub fn set_merciless(&self, merciless: bool) {
+    pub fn set_lose_all_unsynced(&self, merciless: bool) {
         lock(&self.shared.state).merciless = merciless;
     }
 
@@ -335,7 +335,7 @@ impl MemDisk {
     pub fn set_cold(&self, path: &str) -> io::Result<()> {
         let mut state = lock(&self.shared.state);
         let id = state.find(path)?;
-        state.file_mut(id)?.0.chill();
+        state.file_mut(id)?.0.mark_cold();
         Ok(())
     }
 
@@ -370,7 +370,7 @@ impl fmt::Debug for MemDisk {
 
 impl Shared {
     /// Runs and traces an operation that is not numbered, because it changes nothing that a power failure could lose.
-    fn look<T>(&self, op: Op, words: &[u64], act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    fn run_traced<T>(&self, op: Op, words: &[u64], act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = lock(&self.state);
         if state.power != Power::On {
             return Err(power_is_off());
@@ -385,7 +385,7 @@ impl Shared {
     /// Runs a numbered operation. The second argument of `act` says whether the power fails during the operation, in which case `act` may do an arbitrary part of its work.
     fn change<T>(&self, op: Op, words: &[u64], act: impl FnOnce(&mut State, bool) -> io::Result<T>) -> io::Result<T> {
         let mut hook = None;
-        let result = self.look(op, words, |state| {
+        let result = self.run_traced(op, words, |state| {
             if state.kill_at.is_some_and(|at| at <= state.counters.ops) {
                 state.power = Power::Killed;
                 return Err(power_is_off());
@@ -407,7 +407,7 @@ impl Shared {
     }
 
     /// Runs a numbered operation that is atomic with respect to power failures.
-    fn change_whole<T>(&self, op: Op, path: &str, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    fn change_atomically<T>(&self, op: Op, path: &str, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         self.change(op, &[], |state, last| {
             state.trace.bytes(path.as_bytes());
             if last && state.rng.coin() {

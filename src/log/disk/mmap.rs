@@ -28,7 +28,7 @@ use rustix::fs::FlockOperation;
 
 use self::file::MmapFile;
 use self::lanes::Lanes;
-use self::open_files::{Cache, Shared, SharedFile, explain};
+use self::open_files::{Cache, Shared, SharedFile, map_quota_error};
 use crate::ids::Timestamp;
 use crate::log::disk::args::{check_dir, check_file};
 use crate::log::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
@@ -83,7 +83,7 @@ fn create_durably(dir: &Path) -> io::Result<()> {
 impl Disk for MmapDisk {
     fn create_dir_all(&self, dir: &str) -> io::Result<()> {
         check_dir(dir)?;
-        fs::create_dir_all(self.shared.path(dir)).map_err(explain)
+        fs::create_dir_all(self.shared.path(dir)).map_err(map_quota_error)
     }
 
     fn close_idle(&self) {
@@ -117,9 +117,9 @@ impl Disk for MmapDisk {
 
         let mut options = OpenOptions::new();
         options.read(true).write(writable).create_new(how == Open::New);
-        let file = self.shared.with_descriptors(|| options.open(self.shared.path(path))).map_err(explain)?;
+        let file = self.shared.with_descriptors(|| options.open(self.shared.path(path))).map_err(map_quota_error)?;
         let entry = SharedFile::new(Arc::clone(&self.shared), path, file, writable)?;
-        names.forget(path);
+        names.mark_removed(path);
         names.insert(path.to_owned(), Arc::downgrade(&entry));
         drop(names);
         entry.admit_file();
@@ -130,9 +130,9 @@ impl Disk for MmapDisk {
         check_file(from)?;
         check_file(to)?;
         let mut names = self.shared.names.lock();
-        fs::rename(self.shared.path(from), self.shared.path(to)).map_err(explain)?;
+        fs::rename(self.shared.path(from), self.shared.path(to)).map_err(map_quota_error)?;
         if from != to {
-            names.forget(to);
+            names.mark_removed(to);
             for (rest, weak) in names.take(from) {
                 if let Some(entry) = weak.upgrade() {
                     let path = format!("{to}{rest}");
@@ -147,7 +147,7 @@ impl Disk for MmapDisk {
     fn remove_file(&self, path: &str) -> io::Result<()> {
         check_file(path)?;
         // Unlink without holding the lock: removing a large file is slow and must not block opening other files.
-        let taken = self.shared.names.lock().forget(path);
+        let taken = self.shared.names.lock().mark_removed(path);
         fs::remove_file(self.shared.path(path)).inspect_err(|_| self.shared.names.lock().restore(path, taken))
     }
 
@@ -155,7 +155,7 @@ impl Disk for MmapDisk {
         check_file(dir)?;
         self.shared.with_descriptors(|| fs::read_dir(self.shared.path(dir))).map(drop)?;
         // Remove without holding the lock, so that opening other files is not blocked. If the removal fails, the remaining files must be opened again.
-        self.shared.names.lock().forget(dir);
+        self.shared.names.lock().mark_removed(dir);
         self.shared.with_descriptors(|| fs::remove_dir_all(self.shared.path(dir)))
     }
 

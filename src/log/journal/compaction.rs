@@ -6,7 +6,7 @@ use std::io;
 
 use crate::log::journal::Journal;
 use crate::log::journal::file::JournalFile;
-use crate::log::journal::state::Shared;
+use crate::log::journal::state::GroupsSnapshot;
 
 /// The payload size at which a frame of the new file is finished.
 const FRAME_BYTES: usize = 1 << 20;
@@ -17,7 +17,7 @@ impl Journal {
         let (seq, groups) = {
             let mut file = self.file.lock();
             // No commit is in progress while the file lock is held, so the in-memory state matches the file exactly.
-            (file.begin_next(), self.queue().groups.share())
+            (file.begin_compaction(), self.queue().groups.share())
         };
         let live = in_frames(&groups, |_| Ok(()))?;
         if !self.file.lock().is_mostly_dead(live) {
@@ -25,13 +25,13 @@ impl Journal {
         }
         match self.write_next(seq, &groups) {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                self.file.lock().give_up_next(self.disk.as_ref())
+                self.file.lock().abort_compaction(self.disk.as_ref())
             }
             written => written,
         }
     }
 
-    fn write_next(&self, seq: u64, groups: &Shared) -> io::Result<()> {
+    fn write_next(&self, seq: u64, groups: &GroupsSnapshot) -> io::Result<()> {
         let mut next = JournalFile::create_next(self.disk.as_ref(), seq)?;
         in_frames(groups, |payload| next.write_frame(payload))?;
         next.sync()?;
@@ -44,7 +44,7 @@ impl Journal {
 }
 
 /// Encodes the group states and passes each frame's payload to `write`. Returns the total payload size.
-fn in_frames(groups: &Shared, mut write: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<u64> {
+fn in_frames(groups: &GroupsSnapshot, mut write: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<u64> {
     let (mut payload, mut bytes) = (Vec::new(), 0);
     let mut close = |payload: &mut Vec<u8>| {
         bytes += u64::try_from(payload.len()).expect("a length");

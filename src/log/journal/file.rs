@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::log::disk::{Disk, DiskFile, Open};
 use crate::log::journal::frame::{
-    ALIGN, DecodeError, FORMAT_VERSION, Found, Record, encode_frame, later_frame, read_frame,
+    ALIGN, DecodeError, FORMAT_VERSION, FrameRead, Record, encode_frame, later_frame, read_frame,
 };
 use crate::log::journal::state::Groups;
 
@@ -83,7 +83,7 @@ impl JournalFile {
             return Err(JournalError::Exists);
         }
         let mut first = Self::create_next(disk, 0)?;
-        first.take_name(disk)?;
+        first.rename_into_place(disk)?;
         Ok(first)
     }
 
@@ -113,13 +113,13 @@ impl JournalFile {
         match journal.extend(0) {
             Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error.into()),
             // The disk is full. Votes use whatever part of the reserve is available, and each later frame retries the allocation.
-            Err(_) => journal.reserve_what_there_is().map(|()| (journal, groups)).map_err(JournalError::from),
+            Err(_) => journal.allocate_partial_reserve().map(|()| (journal, groups)).map_err(JournalError::from),
             Ok(()) => Ok((journal, groups)),
         }
     }
 
     /// Reads the journal's contents without modifying the file.
-    pub(in crate::log) fn look(disk: &dyn Disk) -> Result<Groups, JournalError> {
+    pub(in crate::log) fn inspect(disk: &dyn Disk) -> Result<Groups, JournalError> {
         let file = disk.open(JOURNAL, Open::ReadOnly).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => JournalError::Missing,
             _ => error.into(),
@@ -146,7 +146,7 @@ impl JournalFile {
     }
 
     /// Renames the new file to the journal's name. The rename is durable on return. On `ErrorKind::StorageFull`, nothing was renamed.
-    fn take_name(&mut self, disk: &dyn Disk) -> io::Result<()> {
+    fn rename_into_place(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.extend(0)?;
         self.sync()?;
         disk.rename(NEW_JOURNAL, JOURNAL).map_err(fatal)?;
@@ -154,7 +154,7 @@ impl JournalFile {
     }
 
     /// Allocates space for the records plus the full reserve. Returns `false` if the disk is full.
-    pub(super) fn has_room_for(&mut self, records: &[&Record]) -> io::Result<bool> {
+    pub(super) fn allocate_for(&mut self, records: &[&Record]) -> io::Result<bool> {
         match self.extend(encoded_bytes(records)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(false),
@@ -195,7 +195,7 @@ impl JournalFile {
     }
 
     /// Starts buffering appended payloads for a compacted file. Returns the sequence number of that file's first frame.
-    pub(super) fn begin_next(&mut self) -> u64 {
+    pub(super) fn begin_compaction(&mut self) -> u64 {
         self.missing_in_next = Some(Vec::new());
         self.seq
     }
@@ -215,7 +215,7 @@ impl JournalFile {
             return Err(failed_before());
         }
         self.missing_in_next.take().unwrap_or_default().iter().try_for_each(|payload| next.write_frame(payload))?;
-        let named = next.take_name(disk);
+        let named = next.rename_into_place(disk);
         self.broken = named.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::StorageFull);
         named?;
         next.dead_bytes = self.dead_bytes;
@@ -225,7 +225,7 @@ impl JournalFile {
     }
 
     /// Aborts a compaction because the disk has no space for the new file. The current file stays in use.
-    pub(super) fn give_up_next(&mut self, disk: &dyn Disk) -> io::Result<()> {
+    pub(super) fn abort_compaction(&mut self, disk: &dyn Disk) -> io::Result<()> {
         (self.missing_in_next, self.check_at) = (None, self.end + self.dead_bytes);
         remove_if_there(disk, NEW_JOURNAL)
     }
@@ -247,7 +247,7 @@ impl JournalFile {
     }
 
     /// Allocates as much of the reserve as possible on a full disk, including any space that the previous process had allocated.
-    fn reserve_what_there_is(&mut self) -> io::Result<()> {
+    fn allocate_partial_reserve(&mut self) -> io::Result<()> {
         for bytes in (1..RESERVE_BYTES / RESERVE_STEP_BYTES).rev().map(|steps| steps * RESERVE_STEP_BYTES) {
             match self.file.allocate(self.end, bytes) {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
@@ -284,7 +284,7 @@ impl JournalFile {
 fn read(file: &dyn DiskFile) -> Result<(Groups, u64, u64), JournalError> {
     let len = file.len()?;
     let (mut groups, mut end, mut seq) = (Groups::default(), 0, None);
-    while let Found::Frame { seq: found, payload, next } = read_frame(file, end, len)? {
+    while let FrameRead::Frame { seq: found, payload, next } = read_frame(file, end, len)? {
         if seq.is_some_and(|last: u64| found != last + 1) {
             return Err(JournalError::Damaged { position: end });
         }

@@ -58,7 +58,7 @@ impl From<Malformed> for DecodeError {
 }
 
 /// The result of reading a frame at a file position.
-pub(super) enum Found {
+pub(super) enum FrameRead {
     Frame { seq: u64, payload: Bytes, next: u64 },
     Nothing,
 }
@@ -139,34 +139,34 @@ pub(super) fn encode_frame(seq: u64, payload: &[u8]) -> Vec<u8> {
 }
 
 /// Reads the frame at `pos` in a file of `file_len` bytes.
-pub(super) fn read_frame(file: &dyn DiskFile, pos: u64, file_len: u64) -> io::Result<Found> {
+pub(super) fn read_frame(file: &dyn DiskFile, pos: u64, file_len: u64) -> io::Result<FrameRead> {
     let mut header = [0; HEADER_BYTES];
     if file.read_at(pos, &mut header)? < HEADER_BYTES || header[0..4] != MAGIC {
-        return Ok(Found::Nothing);
+        return Ok(FrameRead::Nothing);
     }
     let mut fields = Reader::new(Bytes::copy_from_slice(&header[4..]));
     let (Ok(crc), Ok(len), Ok(seq)) = (fields.u32(), fields.u32(), fields.u64()) else {
-        return Ok(Found::Nothing);
+        return Ok(FrameRead::Nothing);
     };
 
     let body = pos + 20;
     if u64::from(len) > file_len.saturating_sub(body) {
-        return Ok(Found::Nothing);
+        return Ok(FrameRead::Nothing);
     }
     let mut payload = vec![0; usize::try_from(len).expect("checked against the file's length")];
     let read = file.read_at(body, &mut payload)?;
     if read < payload.len() || crc32c(&[&header[8..], &payload]) != crc {
-        return Ok(Found::Nothing);
+        return Ok(FrameRead::Nothing);
     }
     let next = (body + u64::from(len)).next_multiple_of(ALIGN);
-    Ok(Found::Frame { seq, payload: payload.into(), next })
+    Ok(FrameRead::Frame { seq, payload: payload.into(), next })
 }
 
 /// Returns whether there is a valid frame with a sequence number above `seq` at or after `pos`.
 pub(super) fn later_frame(file: &dyn DiskFile, pos: u64, file_len: u64, seq: u64) -> io::Result<bool> {
     let mut pos = pos;
     while pos < file_len {
-        if let Found::Frame { seq: found, .. } = read_frame(file, pos, file_len)?
+        if let FrameRead::Frame { seq: found, .. } = read_frame(file, pos, file_len)?
             && found > seq
         {
             return Ok(true);

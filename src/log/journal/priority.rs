@@ -40,12 +40,12 @@ const REMOVED_MAX: usize = 1 << 16;
 
 /// The most recently removed groups. Tasks that were writing to such a group may still submit updates, which must be discarded.
 #[derive(Debug, Default)]
-pub(super) struct Removed {
+pub(super) struct RemovedGroups {
     ids: BTreeSet<PartitionId>,
     order: VecDeque<PartitionId>,
 }
 
-impl Removed {
+impl RemovedGroups {
     pub(super) fn has(&self, id: PartitionId) -> bool {
         self.ids.contains(&id)
     }

@@ -17,7 +17,7 @@ const PARTS: u64 = 8;
 const PARTS_BYTES: u64 = 32 << 10;
 
 /// For each segment of a log, in order: the index after its last entry, and the cumulative log size at that point.
-pub(super) type Sizes = [(RaftIndex, u64)];
+pub(super) type SegmentSizes = [(RaftIndex, u64)];
 
 /// The state that the journal stores for one Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl GroupState {
     }
 
     /// Returns the effective purge point. A snapshot received from another replica also counts as a purge, because earlier entries may belong to a divergent history, and a crash may have occurred after the snapshot was recorded but before the purge was.
-    pub(in crate::log) fn cut(&self) -> Option<LogId> {
+    pub(in crate::log) fn purge_point(&self) -> Option<LogId> {
         let received = self.received();
         if received.map(|id| id.index) > self.purged.map(|id| id.index) { received } else { self.purged }
     }
@@ -126,7 +126,7 @@ impl GroupState {
     /// Distance is measured in bytes, because retention frees bytes. Without `sizes` it is measured in offsets, and checkpoints are dropped only if there are far too many, as in a journal from an earlier version that kept them all.
     ///
     /// Must not be called during replay, because a later record may set a purge point whose checkpoint is still needed.
-    pub(super) fn thin(&mut self, sizes: Option<&Sizes>) {
+    pub(super) fn thin(&mut self, sizes: Option<&SegmentSizes>) {
         self.prune();
         let most = usize::try_from(2 * self.parts() + 2).unwrap_or(usize::MAX);
         if sizes.is_none() && self.checkpoints.len() <= most {
@@ -171,7 +171,7 @@ impl GroupState {
 }
 
 /// A point-in-time view of the states of all groups.
-pub(super) type Shared = Vec<(PartitionId, Arc<GroupState>)>;
+pub(super) type GroupsSnapshot = Vec<(PartitionId, Arc<GroupState>)>;
 
 /// The states of all groups in a data directory. Each is behind an `Arc`, so taking a snapshot is cheap.
 #[derive(Debug, Default)]
@@ -188,7 +188,7 @@ impl Groups {
         }
     }
 
-    pub(super) fn thin(&mut self, group: PartitionId, sizes: Option<&Sizes>) {
+    pub(super) fn thin(&mut self, group: PartitionId, sizes: Option<&SegmentSizes>) {
         if let Some(state) = self.0.get_mut(&group) {
             Arc::make_mut(state).thin(sizes);
         }
@@ -205,23 +205,23 @@ impl Groups {
         }
     }
 
-    pub(super) fn share(&self) -> Shared {
+    pub(super) fn share(&self) -> GroupsSnapshot {
         self.0.iter().map(|(group, state)| (*group, Arc::clone(state))).collect()
     }
 }
 
 /// Values that are written with the next frame but do not trigger one. Only the latest value of each kind is kept per group.
 #[derive(Debug, Default)]
-pub(super) struct Deferred(BTreeMap<PartitionId, Waiting>);
+pub(super) struct DeferredUpdates(BTreeMap<PartitionId, PendingValues>);
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct PendingValues {
     committed: Option<LogId>,
     purged: Option<LogId>,
     mark: Option<FlushedPoint>,
 }
 
-impl Deferred {
+impl DeferredUpdates {
     pub(super) fn put_committed(&mut self, group: PartitionId, id: LogId) {
         self.0.entry(group).or_default().committed = Some(id);
     }
@@ -262,14 +262,14 @@ impl Deferred {
         records
     }
 
-    pub(super) fn of(&self, group: PartitionId) -> Waiting {
+    pub(super) fn of(&self, group: PartitionId) -> PendingValues {
         self.0.get(&group).copied().unwrap_or_default()
     }
 }
 
-impl Waiting {
+impl PendingValues {
     /// Returns `state` with the pending values applied on top.
-    pub(super) fn over(self, mut state: GroupState) -> GroupState {
+    pub(super) fn apply_to(self, mut state: GroupState) -> GroupState {
         state.committed = self.committed.or(state.committed);
         state.purged = self.purged.or(state.purged);
         state.mark = self.mark.or(state.mark);

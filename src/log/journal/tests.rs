@@ -10,7 +10,7 @@ use crate::log::checkpoint::{Checkpoint, FilePosition, FlushedPoint};
 use crate::log::cleaned::manifest::CleanedFile;
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
-use crate::log::entry::Point;
+use crate::log::entry::SegmentPoint;
 use crate::log::epochs::EpochStart;
 use crate::log::name::SegmentName;
 use crate::sync::Mutex;
@@ -24,7 +24,7 @@ fn shared(disk: &MemDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
 }
 
-fn note(results: &Results, number: u32) -> Done {
+fn note(results: &Results, number: u32) -> JournalCallback {
     let results = Arc::clone(results);
     Box::new(move |result| results.lock().push((number, result)))
 }
@@ -33,7 +33,7 @@ fn acknowledged(results: &Results) -> Vec<u32> {
     results.lock().iter().filter(|(_, result)| result.is_ok()).map(|(number, _)| *number).collect()
 }
 
-fn ignore() -> Done {
+fn ignore() -> JournalCallback {
     Box::new(|result| result.expect("the disk works"))
 }
 
@@ -574,7 +574,7 @@ fn the_bytes_of_format_version_1_do_not_change() {
 fn the_record_of_cleaned_segments_keeps_its_bytes() {
     let file = |first, generation, first_expiring| CleanedFile {
         name: SegmentName { first_index: RaftIndex(0), first_offset: Offset(first), generation },
-        end: Point { pos: 900, index: RaftIndex(6), offset: Offset(first + 16) },
+        end: SegmentPoint { pos: 900, index: RaftIndex(6), offset: Offset(first + 16) },
         first_expiring,
         terms: vec![(RaftIndex(0), Term(2)), (RaftIndex(4), Term(3))],
     };

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::{Offset, ProducerId};
-use crate::log::aborted_index::{Aborted, AbortedIndex, TransactionalBatch};
-use crate::log::entry::{Fault, Point, kind_of};
+use crate::log::aborted_index::{AbortedTxn, AbortedIndex, TransactionalBatch};
+use crate::log::entry::{EntryFault, SegmentPoint, kind_of};
 use crate::log::error::ReadError;
 use crate::log::name::ABORTED;
 use crate::log::partition_log::Log;
@@ -24,7 +24,7 @@ impl Log {
     ///
     /// # Errors
     /// Returns the same errors as [`Log::read`]. Any corruption between the start of the range's first segment and the last required marker is an error.
-    pub fn aborted(&self, range: &Range<Offset>, high_watermark: Offset) -> Result<Vec<Aborted>, ReadError> {
+    pub fn aborted(&self, range: &Range<Offset>, high_watermark: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
         let (mut found, mut open) = (Vec::new(), BTreeMap::new());
         // Cleaned segments have no aborted records.
         let range = &(range.start.max(self.cleaned().end)..range.end);
@@ -44,7 +44,7 @@ impl Log {
         }
 
         // Transactions that are still open lost their markers in a repair. Nothing shows that they committed, so treat them as aborted.
-        found.extend(open.into_iter().map(|(producer, first)| Aborted { marker: high_watermark, producer, first }));
+        found.extend(open.into_iter().map(|(producer, first)| AbortedTxn { marker: high_watermark, producer, first }));
         // A transaction that spans segments is found in each of them, but clients expect one entry per marker.
         found.sort_unstable();
         found.dedup_by_key(|aborted| (aborted.marker, aborted.producer));
@@ -68,7 +68,7 @@ impl Log {
                 (None, cleaned) if cleaned > segment.name.first_offset => {
                     AbortedIndex::new(self.find_offset(segment, cleaned)?)
                 }
-                (None, _) => AbortedIndex::new(Point::start_of(segment.name)),
+                (None, _) => AbortedIndex::new(SegmentPoint::start_of(segment.name)),
             };
             segment.lock().aborted.get_or_insert(Box::new(index));
             return Ok(());
@@ -86,7 +86,7 @@ impl Log {
 
         if let Some(bytes) = file {
             let (disk, segment) = (Arc::clone(&self.disk), Arc::clone(segment));
-            self.background.later(&self.disk, move || {
+            self.background.schedule(&self.disk, move || {
                 if !segment.is_removed() {
                     // Errors are ignored, because the index file is only a cache.
                     drop(segment.write_index_file(disk.as_ref(), ABORTED, &bytes));
@@ -100,21 +100,21 @@ impl Log {
     fn transactional_batches(
         &self,
         segment: &Arc<Segment>,
-        part: Range<Point>,
+        part: Range<SegmentPoint>,
         high_watermark: Offset,
-    ) -> Result<(Vec<TransactionalBatch>, Point), ReadError> {
+    ) -> Result<(Vec<TransactionalBatch>, SegmentPoint), ReadError> {
         let mut reader = segment.entries(part.end.pos);
         let (mut batches, mut at) = (Vec::new(), part.start);
         while at.offset < high_watermark.min(part.end.offset) && at.pos - part.start.pos < STEP_BYTES {
-            let entry = if at.pos < part.end.pos { reader.entry(at)? } else { Err(Fault::Missing) };
+            let entry = if at.pos < part.end.pos { reader.entry(at)? } else { Err(EntryFault::Missing) };
             let (header, next) = match entry {
                 Ok(entry) => entry,
                 // Return the entries read so far, because the reader may not need anything past the corruption.
                 Err(_) if at > part.start => break,
-                Err(Fault::Missing) => return Err(ReadError::Corrupt(Box::new(segment.missing(at, part.end)))),
+                Err(EntryFault::Missing) => return Err(ReadError::Corrupt(Box::new(segment.missing(at, part.end)))),
                 Err(fault) => {
-                    let bad = self.record_damage(segment, at, fault)?;
-                    return Err(ReadError::Corrupt(Box::new(segment.damage(bad))));
+                    let bad = self.record_corruption(segment, at, fault)?;
+                    return Err(ReadError::Corrupt(Box::new(segment.corrupt_range(bad))));
                 }
             };
             if kind_of(&header).is_none() && header.is_transactional() {
@@ -142,7 +142,7 @@ fn collect(
     range: &Range<Offset>,
     high_watermark: Offset,
     open: &mut BTreeMap<ProducerId, Offset>,
-    found: &mut Vec<Aborted>,
+    found: &mut Vec<AbortedTxn>,
 ) -> bool {
     let state = segment.lock();
     let Some(index) = &state.aborted else { return false };
@@ -155,7 +155,7 @@ fn collect(
 
     open.retain(|&producer, &mut first| {
         let Some((marker, commits)) = index.first_marker(producer) else { return true };
-        found.extend((!commits).then_some(Aborted { marker, producer, first }));
+        found.extend((!commits).then_some(AbortedTxn { marker, producer, first }));
         false
     });
     found.extend(index.aborted_in(range));

@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use crate::ids::{LogId, Offset, RaftIndex};
 use crate::log::checkpoint::FilePosition;
-use crate::log::entry::{EntrySummary, Fault, Point, RaftEntryKind, StoredEntry, body_of, kind_of, size_of, term_of};
+use crate::log::entry::{EntrySummary, EntryFault, SegmentPoint, RaftEntryKind, StoredEntry, body_of, kind_of, size_of, term_of};
 use crate::log::epochs::EpochStart;
 use crate::log::error::LogError;
 use crate::log::partition_log::Log;
 use crate::log::segment::entry_reader::EntryReader;
-use crate::log::segment::{DamagedRange, Segment};
+use crate::log::segment::{CorruptSpan, Segment};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// A boundary between two log entries, with the data needed to take a checkpoint there.
@@ -31,10 +31,10 @@ pub struct LogPoint {
 }
 
 /// An entry visited during a scan of the log.
-pub(in crate::log) struct Met<'a> {
-    pub(in crate::log) at: Point,
+pub(in crate::log) struct ScannedEntry<'a> {
+    pub(in crate::log) at: SegmentPoint,
     pub(in crate::log) header: BatchHeader,
-    pub(in crate::log) next: Point,
+    pub(in crate::log) next: SegmentPoint,
     pub(in crate::log) bytes: &'a [u8],
 }
 
@@ -181,7 +181,7 @@ impl Log {
     pub fn point_at(&self, index: RaftIndex) -> Result<LogPoint, LogError> {
         let recent = {
             let shared = self.shared();
-            shared.recent.behind(index).map(|(id, segment, next)| (id, Arc::clone(segment), next))
+            shared.recent.end_of_entry(index).map(|(id, segment, next)| (id, Arc::clone(segment), next))
         };
         let (id, segment, next) = match recent {
             Some(found) => found,
@@ -214,7 +214,7 @@ impl Log {
         &self,
         range: Range<RaftIndex>,
         whole: bool,
-        mut each: impl FnMut(&Arc<Segment>, &Met<'_>) -> Result<bool, LogError>,
+        mut each: impl FnMut(&Arc<Segment>, &ScannedEntry<'_>) -> Result<bool, LogError>,
     ) -> Result<(), LogError> {
         if range.is_empty() {
             return Ok(());
@@ -231,19 +231,19 @@ impl Log {
             let mut walker = if whole { segment.entries(end.pos) } else { segment.headers(end.pos) };
             while at.pos < end.pos && at.index < range.end {
                 let wanted = (at.index >= index).then_some(whole);
-                let (header, next) = match self.met(&segment, &mut walker, at, wanted)? {
+                let (header, next) = match self.scan_entry(&segment, &mut walker, at, wanted)? {
                     Ok(step) => step,
                     Err(bad) if bad.to.index <= index => {
                         at = bad.to;
                         continue;
                     }
                     Err(_) if index > range.start => return Ok(()),
-                    Err(bad) => return Err(LogError::Damaged(Box::new(segment.damage(bad)))),
+                    Err(bad) => return Err(LogError::Damaged(Box::new(segment.corrupt_range(bad)))),
                 };
                 if at.index >= index {
                     let wanted = if whole || has_body(&header) { header.size_bytes() } else { HEADER_BYTES };
                     let bytes = walker.bytes(at.pos, wanted)?;
-                    if !each(&segment, &Met { at, header, next, bytes })? {
+                    if !each(&segment, &ScannedEntry { at, header, next, bytes })? {
                         return Ok(());
                     }
                     index = next.index;
@@ -271,40 +271,40 @@ impl Log {
     }
 
     /// Reads the entry at `at` and records any corruption. `wanted` is `None` if the entry is only being skipped, `Some(true)` to read it in full, and `Some(false)` to read it without its records.
-    fn met(
+    fn scan_entry(
         &self,
         segment: &Arc<Segment>,
         walker: &mut EntryReader<'_>,
-        at: Point,
+        at: SegmentPoint,
         wanted: Option<bool>,
-    ) -> std::io::Result<Result<(BatchHeader, Point), DamagedRange>> {
-        let known = segment.lock().bad_at(at.pos);
+    ) -> std::io::Result<Result<(BatchHeader, SegmentPoint), CorruptSpan>> {
+        let known = segment.lock().corruption_at(at.pos);
         if let Some(bad) = known {
             return Ok(Err(bad));
         }
         let met = match wanted {
-            Some(whole) => self.checked(walker, at, whole)?,
+            Some(whole) => self.read_verified(walker, at, whole)?,
             None => walker.header(at)?,
         };
         match met {
             Ok(met) => Ok(Ok(met)),
-            Err(fault) => self.record_damage(segment, at, fault).map(Err),
+            Err(fault) => self.record_corruption(segment, at, fault).map(Err),
         }
     }
 
     /// Reads the entry at `at` and verifies its term. Also verifies the CRC if `whole` is set or the entry's body is read anyway.
-    fn checked(
+    fn read_verified(
         &self,
         walker: &mut EntryReader<'_>,
-        at: Point,
+        at: SegmentPoint,
         whole: bool,
-    ) -> std::io::Result<Result<(BatchHeader, Point), Fault>> {
+    ) -> std::io::Result<Result<(BatchHeader, SegmentPoint), EntryFault>> {
         let found = match walker.header(at)? {
             Ok((header, _)) if whole || has_body(&header) => walker.entry(at)?,
             other => other,
         };
         Ok(found.and_then(|(header, next)| match self.shared().epochs.term_at(at.index) {
-            Some(term) if term != term_of(&header) => Err(Fault::Epoch(header.leader_epoch)),
+            Some(term) if term != term_of(&header) => Err(EntryFault::Epoch(header.leader_epoch)),
             Some(_) | None => Ok((header, next)),
         }))
     }
@@ -314,7 +314,7 @@ impl Log {
         &self,
         segment: &Arc<Segment>,
         index: RaftIndex,
-    ) -> Result<(Point, Point), LogError> {
+    ) -> Result<(SegmentPoint, SegmentPoint), LogError> {
         let (seek, end) = {
             let state = segment.lock();
             (state.seek_index(index), state.end)
@@ -324,11 +324,11 @@ impl Log {
         }
         if index == segment.name.first_index {
             // Raft reads this entry at every startup, so avoid loading the index, which could require scanning all headers in the segment.
-            return Ok((Point::start_of(segment.name), end));
+            return Ok((SegmentPoint::start_of(segment.name), end));
         }
         self.load_index(segment)?;
         let state = segment.lock();
-        Ok(state.seek_index(index).map_or((Point::start_of(segment.name), state.end), |seek| (seek.from, seek.end)))
+        Ok(state.seek_index(index).map_or((SegmentPoint::start_of(segment.name), state.end), |seek| (seek.from, seek.end)))
     }
 
     fn check_range(&self, range: &Range<RaftIndex>) -> Result<(), LogError> {

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::Offset;
-use crate::log::entry::{Point, RaftEntryKind, kind_of};
-use crate::log::error::{Damage, ReadError};
-use crate::log::index::Gap;
+use crate::log::entry::{SegmentPoint, RaftEntryKind, kind_of};
+use crate::log::error::{CorruptRange, ReadError};
+use crate::log::index::ByteRange;
 use crate::log::partition_log::Log;
 use crate::log::pooled;
 use crate::log::segment::entry_reader::EntryReader;
-use crate::log::segment::{DamagedRange, Seek, Segment};
+use crate::log::segment::{CorruptSpan, ScanRange, Segment};
 
 /// Complete record batches read from a log, in the format that clients fetch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fetched {
+pub struct FetchedBatches {
     /// The bytes of the batches, in order. These are mapped views of segment files, which must be passed to the kernel and not accessed directly (see [`crate::log::disk::DiskFile::view`]).
     pub slices: Vec<Bytes>,
     /// The total size of the batches in bytes.
@@ -29,9 +29,9 @@ pub struct Fetched {
 
 /// The result of a non-blocking read.
 #[derive(Debug)]
-pub enum Reading {
+pub enum LogReadOutcome {
     /// The batches, starting with the one that contains the requested offset. Empty if the offset is the visible end offset.
-    Fetched(Fetched),
+    Fetched(FetchedBatches),
     /// The batch is not in the page cache or is not verified yet. Call [`Log::warm`] on a thread that may block, then retry the read.
     NeedsDevice(ColdRange),
 }
@@ -45,10 +45,10 @@ pub struct ColdRange {
 }
 
 /// The result of reading from one segment.
-enum Part {
-    Spans { spans: Vec<Gap>, next_offset: Offset },
+enum SegmentRead {
+    Spans { spans: Vec<ByteRange>, next_offset: Offset },
     Cold(ColdRange),
-    Bad(DamagedRange),
+    Bad(CorruptSpan),
 }
 
 impl Log {
@@ -56,7 +56,7 @@ impl Log {
     ///
     /// # Errors
     /// [`ReadError::OutOfRange`] if the offset is not stored or not visible, or [`ReadError::Corrupt`] if its batch is corrupt.
-    pub fn read(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<Reading, ReadError> {
+    pub fn read(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<LogReadOutcome, ReadError> {
         self.read_as(offset, max_bytes, visible_end, false)
     }
 
@@ -70,8 +70,8 @@ impl Log {
         max_bytes: usize,
         visible_end: Offset,
         is_copied: bool,
-    ) -> Result<Reading, ReadError> {
-        let mut fetched = Fetched { slices: Vec::new(), bytes: 0, next_offset: offset };
+    ) -> Result<LogReadOutcome, ReadError> {
+        let mut fetched = FetchedBatches { slices: Vec::new(), bytes: 0, next_offset: offset };
         let mut left = u64::try_from(max_bytes).unwrap_or(u64::MAX);
         for segment in self.segments_from(offset, visible_end)? {
             let from = fetched.next_offset;
@@ -84,8 +84,8 @@ impl Log {
             }
 
             let first = fetched.bytes == 0;
-            match self.part(&segment, from, left, visible_end, first)? {
-                Part::Spans { spans, next_offset } => {
+            match self.read_segment(&segment, from, left, visible_end, first)? {
+                SegmentRead::Spans { spans, next_offset } => {
                     for span in &spans {
                         let len = usize::try_from(span.to - span.from).expect("a part of what fits into memory");
                         match is_copied {
@@ -100,24 +100,24 @@ impl Log {
                         break;
                     }
                 }
-                Part::Cold(cold) if first => return Ok(Reading::NeedsDevice(cold)),
-                Part::Bad(bad) if first => return Err(ReadError::Corrupt(Box::new(segment.damage(bad)))),
-                Part::Cold(_) | Part::Bad(_) => break,
+                SegmentRead::Cold(cold) if first => return Ok(LogReadOutcome::NeedsDevice(cold)),
+                SegmentRead::Bad(bad) if first => return Err(ReadError::Corrupt(Box::new(segment.corrupt_range(bad)))),
+                SegmentRead::Cold(_) | SegmentRead::Bad(_) => break,
             }
         }
-        Ok(Reading::Fetched(fetched))
+        Ok(LogReadOutcome::Fetched(fetched))
     }
 
     /// Loads a cold range from disk and verifies it, so that [`Log::read`] can serve it. Returns newly found corrupt ranges, which later reads also report. Blocks, so call it inside [`crate::log::disk::Disk::offload`].
     ///
     /// # Errors
     /// If a disk operation fails.
-    pub fn warm(&self, cold: ColdRange) -> Result<Vec<Damage>, ReadError> {
+    pub fn warm(&self, cold: ColdRange) -> Result<Vec<CorruptRange>, ReadError> {
         let mut found = self.load_index(&cold.segment)?;
         if let Some((from, to)) = cold.bytes {
             let term_at = |index| self.term_in(&cold.segment, index);
             let checked = cold.segment.check(from, to, &term_at)?;
-            self.report_damage(&checked);
+            self.report_corruption(&checked);
             found.extend(checked);
         }
         Ok(found)
@@ -127,14 +127,14 @@ impl Log {
     ///
     /// # Errors
     /// Returns the same errors as [`Log::read`].
-    pub fn read_copy(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<Fetched, ReadError> {
-        let mut fetched = Fetched { slices: Vec::new(), bytes: 0, next_offset: offset };
+    pub fn read_copy(&self, offset: Offset, max_bytes: usize, visible_end: Offset) -> Result<FetchedBatches, ReadError> {
+        let mut fetched = FetchedBatches { slices: Vec::new(), bytes: 0, next_offset: offset };
         for segment in self.segments_from(offset, visible_end)? {
             let mut at = self.find_offset(&segment, fetched.next_offset)?;
             let end = segment.lock().end;
             let mut walker = segment.entries(end.pos);
             while at.pos < end.pos {
-                let known = segment.lock().bad_at(at.pos);
+                let known = segment.lock().corruption_at(at.pos);
                 let bad = match known {
                     Some(bad) => bad,
                     None => match walker.entry(at)? {
@@ -152,13 +152,13 @@ impl Log {
                             at = next;
                             continue;
                         }
-                        Err(fault) => self.record_damage(&segment, at, fault)?,
+                        Err(fault) => self.record_corruption(&segment, at, fault)?,
                     },
                 };
                 if fetched.bytes > 0 {
                     return Ok(fetched);
                 }
-                return Err(ReadError::Corrupt(Box::new(segment.damage(bad))));
+                return Err(ReadError::Corrupt(Box::new(segment.corrupt_range(bad))));
             }
         }
         Ok(fetched)
@@ -180,73 +180,73 @@ impl Log {
     }
 
     /// Reads from one segment, starting at offset `from`. If `whole` is set, the first batch is returned even if it is larger than `max`.
-    fn part(
+    fn read_segment(
         &self,
         segment: &Arc<Segment>,
         from: Offset,
         max: u64,
         visible_end: Offset,
         whole: bool,
-    ) -> io::Result<Part> {
+    ) -> io::Result<SegmentRead> {
         let recent =
             self.shared().recent.find_offset(from).filter(|it| Arc::ptr_eq(it.0, segment)).map(|it| (it.1, it.2));
         let (seek, end) = {
             let state = segment.lock();
             let seek = match recent {
-                Some((at, _)) => Some(Seek { from: at, end: state.end }),
+                Some((at, _)) => Some(ScanRange { from: at, end: state.end }),
                 None => state.seek_offset(from),
             };
             (seek, state.end)
         };
 
-        let cold = |bytes| Part::Cold(ColdRange { segment: Arc::clone(segment), bytes });
+        let cold = |bytes| SegmentRead::Cold(ColdRange { segment: Arc::clone(segment), bytes });
         let Some(seek) = seek else { return Ok(cold(None)) };
         let wanted = seek.from.pos.saturating_add(max).saturating_add(1).min(end.pos);
         let trusted = segment.trusted_until(seek.from.pos, wanted)?;
 
         // Scan headers from the indexed position to the requested batch, using only verified bytes in the page cache.
-        let mut walk = Walk { segment, trusted, end, walker: segment.headers(end.pos) };
+        let mut walk = HeaderScan { segment, trusted, end, walker: segment.headers(end.pos) };
         let (mut at, mut from, mut passed) = (seek.from, from, false);
         let first = loop {
             match walk.next(at)? {
-                Step::To(next) if next.offset > from => break next,
-                Step::To(next) => at = next,
-                Step::Lost(next) if next.offset > visible_end => {
-                    return Ok(Part::Spans { spans: Vec::new(), next_offset: from });
+                HeaderScanStep::To(next) if next.offset > from => break next,
+                HeaderScanStep::To(next) => at = next,
+                HeaderScanStep::Lost(next) if next.offset > visible_end => {
+                    return Ok(SegmentRead::Spans { spans: Vec::new(), next_offset: from });
                 }
                 // The requested offset was lost, so start the read at the next batch.
-                Step::Lost(next) if next.offset > from => (at, from, passed) = (next, next.offset, true),
-                Step::Lost(next) => at = next,
-                Step::Cold => {
+                HeaderScanStep::Lost(next) if next.offset > from => (at, from, passed) = (next, next.offset, true),
+                HeaderScanStep::Lost(next) => at = next,
+                HeaderScanStep::Cold => {
                     let to = wanted.max(walk.trusted + 1).min(end.pos).max(at.pos + 1);
                     return Ok(cold(Some((at.pos, to))));
                 }
-                Step::Bad(bad) if bad.to.offset > from || bad.to.pos >= end.pos => return Ok(Part::Bad(bad)),
-                Step::Bad(bad) => at = bad.to,
-                Step::End if passed => return Ok(Part::Spans { spans: Vec::new(), next_offset: from }),
-                Step::End => return Ok(Part::Bad(missing(at, end))),
+                HeaderScanStep::Bad(bad) if bad.to.offset > from || bad.to.pos >= end.pos => return Ok(SegmentRead::Bad(bad)),
+                HeaderScanStep::Bad(bad) => at = bad.to,
+                HeaderScanStep::End if passed => return Ok(SegmentRead::Spans { spans: Vec::new(), next_offset: from }),
+                HeaderScanStep::End => return Ok(SegmentRead::Bad(missing(at, end))),
             }
         };
 
         if first.offset > visible_end || (!whole && first.pos - at.pos > max) {
-            return Ok(Part::Spans { spans: Vec::new(), next_offset: from });
+            return Ok(SegmentRead::Spans { spans: Vec::new(), next_offset: from });
         }
         let last = walk.last_within(first, at.pos.saturating_add(max), visible_end)?;
         let spans = segment.spans(at.pos, last.pos);
-        Ok(spans.map_or_else(|| cold(None), |spans| Part::Spans { spans, next_offset: last.offset }))
+        Ok(spans.map_or_else(|| cold(None), |spans| SegmentRead::Spans { spans, next_offset: last.offset }))
     }
 
     /// Returns the start of the batch that contains `offset`, or the end of the segment if there is no such batch. Blocks.
-    pub(in crate::log) fn find_offset(&self, segment: &Arc<Segment>, offset: Offset) -> Result<Point, ReadError> {
+    pub(in crate::log) fn find_offset(&self, segment: &Arc<Segment>, offset: Offset) -> Result<SegmentPoint, ReadError> {
         self.load_index(segment)?;
         let (mut at, end) = {
             let state = segment.lock();
             let seek = state.seek_offset(offset);
-            (seek.map_or(Point::start_of(segment.name), |seek| seek.from), state.end)
+            (seek.map_or(SegmentPoint::start_of(segment.name), |seek| seek.from), state.end)
         };
         let mut walker = segment.headers(end.pos);
         while at.pos < end.pos {
-            let known = segment.lock().bad_at(at.pos);
+            let known = segment.lock().corruption_at(at.pos);
             let next = match known {
                 Some(bad) if bad.to.offset > offset => return Ok(at),
                 Some(bad) => bad.to,
@@ -265,41 +265,41 @@ impl Log {
 /// The size of an entry header in bytes.
 const HEADER: u64 = 61;
 
-enum Step {
-    To(Point),
+enum HeaderScanStep {
+    To(SegmentPoint),
     /// The position after a lost-entry placeholder.
-    Lost(Point),
+    Lost(SegmentPoint),
     Cold,
-    Bad(DamagedRange),
+    Bad(CorruptSpan),
     End,
 }
 
 /// A scan over entry headers that reads only verified bytes in the page cache.
-struct Walk<'a> {
+struct HeaderScan<'a> {
     segment: &'a Segment,
     trusted: u64,
-    end: Point,
+    end: SegmentPoint,
     walker: EntryReader<'a>,
 }
 
-impl Walk<'_> {
-    fn next(&mut self, at: Point) -> io::Result<Step> {
+impl HeaderScan<'_> {
+    fn next(&mut self, at: SegmentPoint) -> io::Result<HeaderScanStep> {
         if at.pos >= self.end.pos {
-            return Ok(Step::End);
+            return Ok(HeaderScanStep::End);
         }
-        let known = self.segment.lock().bad_at(at.pos);
+        let known = self.segment.lock().corruption_at(at.pos);
         if let Some(bad) = known {
-            return Ok(Step::Bad(bad));
+            return Ok(HeaderScanStep::Bad(bad));
         }
         if !self.within((at.pos + HEADER).min(self.end.pos))? {
-            return Ok(Step::Cold);
+            return Ok(HeaderScanStep::Cold);
         }
         match self.walker.header(at)? {
             Ok((header, next)) if self.within(next.pos)? => {
-                Ok(if kind_of(&header) == Some(RaftEntryKind::Lost) { Step::Lost(next) } else { Step::To(next) })
+                Ok(if kind_of(&header) == Some(RaftEntryKind::Lost) { HeaderScanStep::Lost(next) } else { HeaderScanStep::To(next) })
             }
-            Ok(_) => Ok(Step::Cold),
-            Err(fault) => Ok(Step::Bad(DamagedRange { from: at, to: self.end, fault })),
+            Ok(_) => Ok(HeaderScanStep::Cold),
+            Err(fault) => Ok(HeaderScanStep::Bad(CorruptSpan { from: at, to: self.end, fault })),
         }
     }
 
@@ -312,12 +312,12 @@ impl Walk<'_> {
     }
 
     /// Returns the last entry boundary at or after `at` that is within `limit` and `visible_end`. Stops at the first cold or corrupt byte.
-    fn last_within(&mut self, at: Point, limit: u64, visible_end: Offset) -> io::Result<Point> {
+    fn last_within(&mut self, at: SegmentPoint, limit: u64, visible_end: Offset) -> io::Result<SegmentPoint> {
         let limit = limit.min(self.trusted);
         let mut at = at;
         {
             let state = self.segment.lock();
-            let bad = state.first_bad(at.pos, limit.max(at.pos + 1));
+            let bad = state.first_corruption(at.pos, limit.max(at.pos + 1));
             if bad.is_none() && limit >= self.end.pos && self.end.offset <= visible_end {
                 return Ok(self.end);
             }
@@ -332,8 +332,8 @@ impl Walk<'_> {
         }
         while at.pos < limit {
             match self.next(at)? {
-                Step::To(next) | Step::Lost(next) if next.pos <= limit && next.offset <= visible_end => at = next,
-                Step::To(_) | Step::Lost(_) | Step::Cold | Step::Bad(_) | Step::End => break,
+                HeaderScanStep::To(next) | HeaderScanStep::Lost(next) if next.pos <= limit && next.offset <= visible_end => at = next,
+                HeaderScanStep::To(_) | HeaderScanStep::Lost(_) | HeaderScanStep::Cold | HeaderScanStep::Bad(_) | HeaderScanStep::End => break,
             }
         }
         Ok(at)
@@ -342,23 +342,23 @@ impl Walk<'_> {
 
 impl Segment {
     /// Returns the parts of `from..to` that remain after removing Raft-internal entries. Returns `None` if the index, which records their positions, is not loaded.
-    fn spans(&self, from: u64, to: u64) -> Option<Vec<Gap>> {
+    fn spans(&self, from: u64, to: u64) -> Option<Vec<ByteRange>> {
         let gaps = self.lock().index.as_ref().filter(|index| index.from().pos <= from)?.gaps(from, to);
         let mut spans = Vec::with_capacity(gaps.len() + 1);
         let mut at = from;
         for gap in gaps {
             if gap.from > at {
-                spans.push(Gap { from: at, to: gap.from });
+                spans.push(ByteRange { from: at, to: gap.from });
             }
             at = gap.to;
         }
         if to > at {
-            spans.push(Gap { from: at, to });
+            spans.push(ByteRange { from: at, to });
         }
         Some(spans)
     }
 }
 
-fn missing(from: Point, to: Point) -> DamagedRange {
-    DamagedRange { from, to, fault: crate::log::entry::Fault::Missing }
+fn missing(from: SegmentPoint, to: SegmentPoint) -> CorruptSpan {
+    CorruptSpan { from, to, fault: crate::log::entry::EntryFault::Missing }
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::{Offset, Term, Timestamp};
-use crate::log::entry::{Point, RAFT_MAGIC};
+use crate::log::entry::{SegmentPoint, RAFT_MAGIC};
 use crate::log::error::ReadError;
 use crate::log::index::NO_TIMESTAMP;
 use crate::log::partition_log::Log;
-use crate::log::segment::{DamagedRange, Segment};
+use crate::log::segment::{CorruptSpan, Segment};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::read_records;
 
@@ -39,7 +39,7 @@ impl Log {
         timestamp: Timestamp,
         visible: Range<Offset>,
     ) -> Result<Option<TimedOffset>, ReadError> {
-        self.despite_swaps(|| self.find_time(timestamp, &visible))
+        self.retry_on_swap(|| self.find_time(timestamp, &visible))
     }
 
     /// Returns the segments that contain visible offsets, each with the first offset that it serves to readers.
@@ -61,10 +61,10 @@ impl Log {
                 let (by_time, by_offset) = (index.seek_time(timestamp), index.seek_offset(visible.start));
                 by_time.into_iter().chain(by_offset).max_by_key(|mark| mark.pos)
             });
-            let mut from = marks.flatten().unwrap_or(Point::start_of(segment.name));
+            let mut from = marks.flatten().unwrap_or(SegmentPoint::start_of(segment.name));
             let wanted =
                 |header: &BatchHeader| header.max_timestamp >= timestamp.0 && header.last_offset() >= visible.start.0;
-            while let Some((at, next)) = find(segment, from, visible.end, wanted)? {
+            while let Some((at, next)) = find_batch(segment, from, visible.end, wanted)? {
                 if let Some(found) = record_in(segment, at, &visible, |found| found >= timestamp.0)? {
                     return Ok(Some(found));
                 }
@@ -79,7 +79,7 @@ impl Log {
     /// # Errors
     /// Returns the same errors as [`Log::offset_for_time`].
     pub fn max_timestamp(&self, visible: Range<Offset>) -> Result<Option<TimedOffset>, ReadError> {
-        self.despite_swaps(|| self.find_max_timestamp(&visible))
+        self.retry_on_swap(|| self.find_max_timestamp(&visible))
     }
 
     fn find_max_timestamp(&self, visible: &Range<Offset>) -> Result<Option<TimedOffset>, ReadError> {
@@ -98,9 +98,9 @@ impl Log {
         let Some((highest, segment, first)) = best else { return Ok(None) };
         self.load_index(&segment)?;
         let from = segment.lock().index.as_ref().and_then(|index| index.seek_time(highest));
-        let from = from.unwrap_or(Point::start_of(segment.name));
+        let from = from.unwrap_or(SegmentPoint::start_of(segment.name));
         let wanted = |header: &BatchHeader| header.max_timestamp >= highest.0 && header.base_offset >= first.0;
-        match find(&segment, from, visible.end, wanted)? {
+        match find_batch(&segment, from, visible.end, wanted)? {
             Some((at, _)) => record_in(&segment, at, &(Offset(0)..visible.end), |found| found >= highest.0),
             None => Ok(None),
         }
@@ -121,17 +121,17 @@ impl Log {
 }
 
 /// Returns the start and end of the first batch at or after `from`, and below `visible_end`, that matches `wanted`. Skips corrupt ranges.
-fn find(
+fn find_batch(
     segment: &Segment,
-    from: Point,
+    from: SegmentPoint,
     visible_end: Offset,
     mut wanted: impl FnMut(&BatchHeader) -> bool,
-) -> io::Result<Option<(Point, Point)>> {
+) -> io::Result<Option<(SegmentPoint, SegmentPoint)>> {
     let end = segment.lock().end;
     let mut walker = segment.headers(end.pos);
     let mut at = from;
     while at.pos < end.pos && at.offset < visible_end {
-        let known = segment.lock().bad_at(at.pos);
+        let known = segment.lock().corruption_at(at.pos);
         if let Some(bad) = known {
             at = bad.to;
             continue;
@@ -147,7 +147,7 @@ fn find(
 
 fn highest_in(segment: &Segment, offsets: Range<Offset>) -> io::Result<Timestamp> {
     let mut highest = NO_TIMESTAMP;
-    find(segment, Point::start_of(segment.name), offsets.end, |header| {
+    find_batch(segment, SegmentPoint::start_of(segment.name), offsets.end, |header| {
         if header.base_offset >= offsets.start.0 {
             highest = highest.max(Timestamp(header.max_timestamp));
         }
@@ -159,7 +159,7 @@ fn highest_in(segment: &Segment, offsets: Range<Offset>) -> io::Result<Timestamp
 /// Finds the first visible record whose timestamp matches `wanted` in the batch at `at`.
 fn record_in(
     segment: &Segment,
-    at: Point,
+    at: SegmentPoint,
     visible: &Range<Offset>,
     wanted: impl Fn(i64) -> bool,
 ) -> Result<Option<TimedOffset>, ReadError> {
@@ -168,7 +168,7 @@ fn record_in(
     let header = match walker.entry(at)? {
         Ok((header, _)) => header,
         Err(fault) => {
-            return Err(ReadError::Corrupt(Box::new(segment.damage(DamagedRange { from: at, to: end, fault }))));
+            return Err(ReadError::Corrupt(Box::new(segment.corrupt_range(CorruptSpan { from: at, to: end, fault }))));
         }
     };
 

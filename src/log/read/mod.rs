@@ -6,5 +6,5 @@ mod by_offset;
 mod lookup;
 
 pub use by_index::LogPoint;
-pub use by_offset::{ColdRange, Fetched, Reading};
+pub use by_offset::{ColdRange, FetchedBatches, LogReadOutcome};
 pub use lookup::TimedOffset;

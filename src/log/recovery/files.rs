@@ -27,7 +27,7 @@ pub(in crate::log) struct LiveFile {
 }
 
 /// The segment files found in a log's directory.
-pub(in crate::log) struct Files {
+pub(in crate::log) struct SegmentFiles {
     /// The files that are part of the log, oldest first.
     pub(in crate::log) live: Vec<LiveFile>,
     /// The highest generation of any segment file in the directory.
@@ -38,7 +38,7 @@ pub(in crate::log) struct Files {
     indexes: BTreeSet<SegmentName>,
 }
 
-impl Files {
+impl SegmentFiles {
     /// Lists a log's directory and removes the files that are not part of the log: superseded segments, fully purged segments left by an interrupted deletion, and index files without a segment.
     pub(in crate::log) fn open(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
         let (files, gone) = Self::list(disk, dir, cut, Open::Existing)?;
@@ -47,7 +47,7 @@ impl Files {
     }
 
     /// Lists a log's directory without modifying it.
-    pub(in crate::log) fn look(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
+    pub(in crate::log) fn inspect(disk: &dyn Disk, dir: &str, cut: Option<LogId>) -> io::Result<Self> {
         Self::list(disk, dir, cut, Open::ReadOnly).map(|(files, _)| files)
     }
 

@@ -4,42 +4,42 @@ use std::io;
 
 use crate::ids::{LogId, RaftIndex, Term};
 use crate::log::checkpoint::FlushedPoint;
-use crate::log::entry::{Fault, Point, term_of};
+use crate::log::entry::{EntryFault, SegmentPoint, term_of};
 use crate::log::epochs::EpochTable;
 use crate::log::index::Index;
-use crate::log::recovery::files::{Files, LiveFile};
-use crate::log::segment::DamagedRange;
+use crate::log::recovery::files::{SegmentFiles, LiveFile};
+use crate::log::segment::CorruptSpan;
 use crate::log::segment::checked_chunks::CHUNK_BYTES;
 use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::resync::resync;
 use crate::protocol::batch::BatchHeader;
 
 /// The position at which a scan starts, and the log's state at that position.
-pub(in crate::log) struct Start {
+pub(in crate::log) struct ScanStart {
     /// The index of the starting file in the list of live files.
     pub(in crate::log) file: usize,
-    pub(in crate::log) at: Point,
+    pub(in crate::log) at: SegmentPoint,
     /// The last entry before the starting position.
     pub(in crate::log) last: Option<LogId>,
     pub(in crate::log) epochs: EpochTable,
 }
 
 /// The result of scanning one segment file.
-pub(in crate::log) struct Scanned {
+pub(in crate::log) struct ScannedFile {
     /// The position at which the scan started. Earlier bytes were not read.
-    pub(in crate::log) from: Point,
-    pub(in crate::log) end: Point,
+    pub(in crate::log) from: SegmentPoint,
+    pub(in crate::log) end: SegmentPoint,
     pub(in crate::log) index: Index,
-    pub(in crate::log) bad: Vec<DamagedRange>,
+    pub(in crate::log) bad: Vec<CorruptSpan>,
 }
 
 pub(in crate::log) struct ScanResult {
     /// The result for each scanned file, in log order.
-    pub(in crate::log) files: Vec<Scanned>,
+    pub(in crate::log) files: Vec<ScannedFile>,
     pub(in crate::log) epochs: EpochTable,
     pub(in crate::log) last: Option<LogId>,
     /// The validation failure at the end of the last scanned file. If set, everything after that position must be truncated. `None` if the file ends cleanly.
-    pub(in crate::log) cut: Option<Fault>,
+    pub(in crate::log) cut: Option<EntryFault>,
     /// Whether durable entries are missing after the recovered end of the log.
     pub(in crate::log) forgotten: bool,
     pub(in crate::log) read_bytes: u64,
@@ -47,7 +47,7 @@ pub(in crate::log) struct ScanResult {
 
 /// A forward scan of a log from a known position.
 pub(in crate::log) struct Scan<'a> {
-    pub(in crate::log) files: &'a Files,
+    pub(in crate::log) files: &'a SegmentFiles,
     /// The last entry known to have been durable. An invalid entry at or before this index is corruption.
     pub(in crate::log) durable: Option<RaftIndex>,
     /// The positions recorded in the journal. The scan can resume at one of them after a corrupt range.
@@ -58,45 +58,45 @@ pub(in crate::log) struct Scan<'a> {
     pub(in crate::log) last: Option<LogId>,
 }
 
-enum Next {
+enum FileScanEnd {
     /// The scan reached the end of the file.
-    End(Point),
+    End(SegmentPoint),
     /// The scan cannot continue, so the log ends here.
-    Stop { at: Point, fault: Fault, forgotten: bool },
+    Stop { at: SegmentPoint, fault: EntryFault, forgotten: bool },
 }
 
 impl Scan<'_> {
-    pub(in crate::log) fn run(mut self, start: Start) -> io::Result<ScanResult> {
+    pub(in crate::log) fn run(mut self, start: ScanStart) -> io::Result<ScanResult> {
         self.last = start.last;
         self.epochs = start.epochs;
-        let mut done: Vec<Scanned> = Vec::new();
+        let mut done: Vec<ScannedFile> = Vec::new();
         let mut at = start.at;
         let (mut cut, mut forgotten, mut read_bytes) = (None, false, 0);
         for (number, file) in self.files.live.iter().enumerate().skip(start.file) {
-            let begin = Point::start_of(file.name);
+            let begin = SegmentPoint::start_of(file.name);
             if let Some(before) = done.last_mut()
                 && (at.index, at.offset) != (begin.index, begin.offset)
             {
                 // The previous file does not end at the index and offset given in this file's name.
                 if !self.was_durable(at.index) || begin.index < at.index {
-                    cut = Some(Fault::Missing);
+                    cut = Some(EntryFault::Missing);
                     break;
                 }
-                let to = Point { pos: at.pos, ..begin };
-                before.bad.push(DamagedRange { from: at, to, fault: Fault::Missing });
+                let to = SegmentPoint { pos: at.pos, ..begin };
+                before.bad.push(CorruptSpan { from: at, to, fault: EntryFault::Missing });
                 before.index.skip(to);
                 before.end = to;
             }
 
             let from = if number == start.file { start.at } else { begin };
-            let mut scanned = Scanned { from, end: from, index: Index::new(from), bad: Vec::new() };
+            let mut scanned = ScannedFile { from, end: from, index: Index::new(from), bad: Vec::new() };
             let next = self.file(number, file, &mut scanned)?;
-            let (Next::End(end) | Next::Stop { at: end, .. }) = next;
+            let (FileScanEnd::End(end) | FileScanEnd::Stop { at: end, .. }) = next;
             read_bytes += end.pos - from.pos;
             scanned.end = end;
             at = end;
             done.push(scanned);
-            if let Next::Stop { fault, forgotten: gone, .. } = next {
+            if let FileScanEnd::Stop { fault, forgotten: gone, .. } = next {
                 (cut, forgotten) = (Some(fault), gone);
                 break;
             }
@@ -107,12 +107,12 @@ impl Scan<'_> {
     }
 
     /// Scans one file, starting at `scanned.from`.
-    fn file(&mut self, number: usize, file: &LiveFile, scanned: &mut Scanned) -> io::Result<Next> {
+    fn file(&mut self, number: usize, file: &LiveFile, scanned: &mut ScannedFile) -> io::Result<FileScanEnd> {
         let mut walker = EntryReader::entries(file.file.as_ref(), file.len);
         let mut at = scanned.from;
         loop {
             if at.pos == file.len || file.superseded_from.is_some_and(|from| at.index >= from) {
-                return Ok(Next::End(at));
+                return Ok(FileScanEnd::End(at));
             }
             let fault = match self.entry(&mut walker, at)? {
                 Ok((header, next)) => {
@@ -124,7 +124,7 @@ impl Scan<'_> {
                     continue;
                 }
                 // A newer version wrote this entry and may have acknowledged it, so it must be neither truncated nor skipped.
-                Err(fault @ Fault::Newer(_)) => {
+                Err(fault @ EntryFault::Newer(_)) => {
                     let place = format!("{fault}, at byte {} of the segment {}", at.pos, file.name);
                     return Err(io::Error::new(io::ErrorKind::Unsupported, place));
                 }
@@ -132,19 +132,19 @@ impl Scan<'_> {
             };
 
             if !self.was_durable(at.index) {
-                return Ok(Next::Stop { at, fault, forgotten: false });
+                return Ok(FileScanEnd::Stop { at, fault, forgotten: false });
             }
             let Some(to) = self.resume(number, file, at, fault, &mut walker)? else {
-                return Ok(Next::Stop { at, fault, forgotten: true });
+                return Ok(FileScanEnd::Stop { at, fault, forgotten: true });
             };
-            scanned.bad.push(DamagedRange { from: at, to, fault });
+            scanned.bad.push(CorruptSpan { from: at, to, fault });
             scanned.index.skip(to);
             self.skip_to(to);
             at = to;
         }
     }
 
-    fn entry(&self, walker: &mut EntryReader<'_>, at: Point) -> io::Result<Result<(BatchHeader, Point), Fault>> {
+    fn entry(&self, walker: &mut EntryReader<'_>, at: SegmentPoint) -> io::Result<Result<(BatchHeader, SegmentPoint), EntryFault>> {
         let (header, next) = match walker.entry(at)? {
             Ok(found) => found,
             Err(fault) => return Ok(Err(fault)),
@@ -163,7 +163,7 @@ impl Scan<'_> {
             },
             None => term == floor,
         };
-        Ok(if fits { Ok((header, next)) } else { Err(Fault::Epoch(header.leader_epoch)) })
+        Ok(if fits { Ok((header, next)) } else { Err(EntryFault::Epoch(header.leader_epoch)) })
     }
 
     fn was_durable(&self, index: RaftIndex) -> bool {
@@ -175,11 +175,11 @@ impl Scan<'_> {
         &self,
         number: usize,
         file: &LiveFile,
-        at: Point,
-        fault: Fault,
+        at: SegmentPoint,
+        fault: EntryFault,
         walker: &mut EntryReader<'_>,
-    ) -> io::Result<Option<Point>> {
-        if matches!(fault, Fault::Crc | Fault::Epoch(_))
+    ) -> io::Result<Option<SegmentPoint>> {
+        if matches!(fault, EntryFault::Crc | EntryFault::Epoch(_))
             && let Ok((_, next)) = walker.header(at)?
             && (next.pos == file.len || walker.header(next)?.is_ok())
         {
@@ -188,14 +188,14 @@ impl Scan<'_> {
 
         let known = self.marks.iter().filter(|mark| mark.place.segment == file.name);
         let known =
-            known.map(|mark| Point { pos: mark.place.position, index: mark.id.index.next(), offset: mark.next_offset });
+            known.map(|mark| SegmentPoint { pos: mark.place.position, index: mark.id.index.next(), offset: mark.next_offset });
         let after = known.filter(|point| point.pos > at.pos && point.pos <= file.len && point.index > at.index).min();
         let floor = self.last.map_or(Term(0), |last| last.term);
         if let Some(after) = after {
             return resync(file.file.as_ref(), at, after, floor).map(Some);
         }
 
-        let next = self.files.live.get(number + 1).map(|next| Point { pos: file.len, ..Point::start_of(next.name) });
+        let next = self.files.live.get(number + 1).map(|next| SegmentPoint { pos: file.len, ..SegmentPoint::start_of(next.name) });
         match next.filter(|next| next.index > at.index && self.was_durable(RaftIndex(next.index.0 - 1))) {
             Some(next) => resync(file.file.as_ref(), at, next, floor).map(Some),
             None => Ok(None),
@@ -203,7 +203,7 @@ impl Scan<'_> {
     }
 
     /// Advances the scan past a corrupt range that ends at `to`, recording the entry before `to` as the last entry.
-    fn skip_to(&mut self, to: Point) {
+    fn skip_to(&mut self, to: SegmentPoint) {
         let before = RaftIndex(to.index.0 - 1);
         let marked = self.marks.iter().find(|mark| mark.id.index == before).map(|mark| mark.id);
         let term = self.last.map_or(Term(0), |last| last.term);
@@ -217,22 +217,22 @@ impl Scan<'_> {
 }
 
 /// Finds the end of the entries in `file` that the next file does not supersede. Used for files that precede the checkpoint and are therefore not scanned.
-pub(in crate::log) fn superseded_end(file: &LiveFile, next: Point) -> io::Result<(Point, Option<DamagedRange>)> {
+pub(in crate::log) fn superseded_end(file: &LiveFile, next: SegmentPoint) -> io::Result<(SegmentPoint, Option<CorruptSpan>)> {
     let mut walker = EntryReader::headers(file.file.as_ref(), file.len);
-    let mut at = Point::start_of(file.name);
+    let mut at = SegmentPoint::start_of(file.name);
     while at.index < next.index {
         match walker.header(at)? {
             Ok((_, behind)) => at = behind,
             Err(fault) => {
-                let to = Point { pos: file.len, ..next };
-                return Ok((to, Some(DamagedRange { from: at, to, fault })));
+                let to = SegmentPoint { pos: file.len, ..next };
+                return Ok((to, Some(CorruptSpan { from: at, to, fault })));
             }
         }
     }
     Ok((at, None))
 }
 
-impl Scanned {
+impl ScannedFile {
     /// Returns the chunks that the scan verified completely.
     pub(in crate::log) fn chunks(&self) -> std::ops::Range<u64> {
         self.from.pos.div_ceil(CHUNK_BYTES)..self.end.pos.div_ceil(CHUNK_BYTES)

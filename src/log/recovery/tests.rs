@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::ids::{LogId, Offset, PartitionId, PartitionIndex, RaftIndex, Term};
 use crate::log::disk::Disk;
 use crate::log::disk::mem_disk::MemDisk;
-use crate::log::entry::{Body, RaftEntryKind};
+use crate::log::entry::{EntryBody, RaftEntryKind};
 use crate::log::name::INDEX;
 use crate::log::test_kit::{Kit, PARTITION, batch, stamped};
 use crate::log::*;
@@ -119,7 +119,7 @@ fn a_log_whose_every_entry_was_truncated_begins_anew_and_has_not_forgotten() {
         assert!(!kit.recovered.forgotten, "the entries below the flushed mark were truncated, not lost");
         kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
     }
-    assert_eq!(kit.append_at(2, 0, Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() }), id(2, 0));
+    assert_eq!(kit.append_at(2, 0, EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() }), id(2, 0));
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn what_a_newer_version_wrote_is_neither_cut_nor_passed_over() {
     let disk = kit.disk.crash_process();
     let journal = journal::Journal::open(Arc::new(disk.clone())).expect("a whole journal");
     let config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
-    let refused = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, OpenAfter { clean: false });
+    let refused = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, PreviousShutdown { clean: false });
     let why = refused.expect_err("the entry may have been acknowledged").to_string();
     assert!(why.contains("kind 9: a newer version of Ottla wrote it"), "{why}");
     let left = disk.open(&path, disk::Open::ReadOnly).expect("there").len().expect("a length");
@@ -292,7 +292,7 @@ fn each_sync_of_a_recovery_that_fails_is_told_as_one() {
         let before = disk.counters().syncs;
         disk.fail_sync_at(before + nth);
         let config = LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() };
-        let opened = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, OpenAfter { clean: false });
+        let opened = Log::open(Arc::new(disk.clone()), journal, PARTITION, config, PreviousShutdown { clean: false });
         match opened {
             Ok(_) => {
                 assert!(disk.counters().syncs == before + nth && nth >= 5, "only {nth} syncs");
@@ -304,12 +304,12 @@ fn each_sync_of_a_recovery_that_fails_is_told_as_one() {
 }
 
 /// A process that is opening the logs of one topic after a kill -9.
-struct Starting {
+struct StartingProcess {
     disk: MemDisk,
     journal: Arc<journal::Journal>,
 }
 
-impl Starting {
+impl StartingProcess {
     fn of(disk: MemDisk) -> Self {
         let journal = journal::Journal::open(Arc::new(disk.clone())).expect("a whole journal");
         Self { disk, journal }
@@ -324,7 +324,7 @@ impl Starting {
         let (before, config) =
             (self.disk.counters().syncs, LogConfig { segment_bytes: SEGMENT_BYTES, ..LogConfig::default() });
         let disk = Arc::new(self.disk.clone());
-        Log::open(disk, Arc::clone(&self.journal), Self::id(partition), config, OpenAfter { clean })?;
+        Log::open(disk, Arc::clone(&self.journal), Self::id(partition), config, PreviousShutdown { clean })?;
         Ok(self.disk.counters().syncs - before)
     }
 }
@@ -332,11 +332,11 @@ impl Starting {
 #[test]
 fn what_is_above_the_logs_of_a_topic_is_synced_once_after_a_kill() {
     let disk = filled(&[1; 5]).disk;
-    let first = Starting::of(disk.crash_process());
+    let first = StartingProcess::of(disk.crash_process());
     for partition in 0..3 {
         first.open(partition, false).unwrap();
     }
-    let again = Starting::of(first.disk.crash_process());
+    let again = StartingProcess::of(first.disk.crash_process());
     let syncs: Vec<u64> = (0..3).map(|partition| again.open(partition, false).unwrap()).collect();
     assert_eq!((syncs[1] + 3, syncs[2] + 3), (syncs[0], syncs[0]), "the three ancestor directories are synced once");
 }
@@ -346,17 +346,17 @@ fn a_log_that_was_made_has_a_durable_name_whatever_was_synced_before() {
     for (seed, clean) in (0..20).flat_map(|seed| [(seed, false), (seed, true)]) {
         let disk = MemDisk::inline().seeded(seed);
         journal::Journal::create(Arc::new(disk.clone())).expect("a new disk");
-        Starting::of(disk.clone()).open(0, false).unwrap();
-        let starting = Starting::of(disk.crash_process());
+        StartingProcess::of(disk.clone()).open(0, false).unwrap();
+        let starting = StartingProcess::of(disk.crash_process());
         starting.open(0, clean).unwrap();
         starting.open(1, clean).unwrap();
         // Simulate an earlier attempt that created the directory and then ran out of file descriptors before syncing it.
-        starting.journal.parents().will_make(Starting::id(2));
-        starting.disk.create_dir_all(&directory(Starting::id(2))).unwrap();
+        starting.journal.parents().will_create(StartingProcess::id(2));
+        starting.disk.create_dir_all(&directory(StartingProcess::id(2))).unwrap();
         starting.open(2, clean).unwrap();
         let left = starting.disk.after_power_cut();
         for partition in 0..3 {
-            let dir = directory(Starting::id(partition));
+            let dir = directory(StartingProcess::id(partition));
             assert!(left.list(&dir).is_ok(), "seed {seed}, clean {clean}: {dir} is gone");
         }
     }

@@ -5,42 +5,42 @@ use std::collections::BTreeMap;
 use crate::ids::{LogId, RaftIndex, Term};
 use crate::log::checkpoint::FlushedPoint;
 use crate::log::cleaned::manifest::CleanedFile;
-use crate::log::entry::{Fault, LostEntry, MIN_ENTRY_BYTES, Point};
-use crate::log::error::{Damage, LogError};
+use crate::log::entry::{EntryFault, LostEntry, MIN_ENTRY_BYTES, SegmentPoint};
+use crate::log::error::{CorruptRange, LogError};
 use crate::log::journal::GroupState;
 use crate::log::name::SegmentName;
-use crate::log::recovery::files::Files;
+use crate::log::recovery::files::SegmentFiles;
 use crate::log::recovery::scan::ScanResult;
-use crate::log::segment::DamagedRange;
+use crate::log::segment::CorruptSpan;
 
 /// An unreadable range of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
     /// The affected bytes, entries and offsets.
-    pub damage: Damage,
+    pub damage: CorruptRange,
     /// Whether the hole extends to the end of its file. If so, the repair may change the file's length.
     pub(super) ends_file: bool,
     /// The terms of the entries in the hole. An entry that is not listed has the same term as the previous entry.
     terms: BTreeMap<RaftIndex, Term>,
 }
 
-pub(super) struct Search<'a> {
+pub(super) struct HoleFinder<'a> {
     pub(super) dir: &'a str,
-    pub(in crate::log) files: &'a Files,
+    pub(in crate::log) files: &'a SegmentFiles,
     pub(super) outcome: &'a ScanResult,
     /// The log positions recorded in the journal.
     pub(super) marks: &'a [FlushedPoint],
     pub(super) group: &'a GroupState,
 }
 
-impl Search<'_> {
+impl HoleFinder<'_> {
     pub(super) fn holes(&self) -> Vec<Hole> {
         let mut holes = self.beginning();
         for (file, scanned) in self.files.live.iter().zip(&self.outcome.files) {
             for bad in &scanned.bad {
                 let bad = *bad;
                 let in_place = bad.to.pos < file.len
-                    || (bad.to.pos - bad.from.pos >= room(bad.from, bad.to)
+                    || (bad.to.pos - bad.from.pos >= min_entry_bytes(bad.from, bad.to)
                         && self.within(bad.from, bad.to).next().is_none());
                 if in_place {
                     holes.push(self.hole(file.name, false, bad));
@@ -54,33 +54,33 @@ impl Search<'_> {
     }
 
     /// Returns the positions recorded in the journal that are strictly between `from` and `to`.
-    fn within(&self, from: Point, to: Point) -> impl Iterator<Item = &FlushedPoint> {
+    fn within(&self, from: SegmentPoint, to: SegmentPoint) -> impl Iterator<Item = &FlushedPoint> {
         self.marks.iter().filter(move |mark| from.index < mark.id.index.next() && mark.id.index.next() < to.index)
     }
 
     /// Returns the holes for entries that are missing from the end of `file` onward. The entries are split between `file` and the files that the journal refers to, so that every position recorded in the journal remains valid.
-    fn chain(&self, file: Option<(SegmentName, u64)>, gone: DamagedRange) -> Vec<Hole> {
+    fn chain(&self, file: Option<(SegmentName, u64)>, gone: CorruptSpan) -> Vec<Hole> {
         let (mut file, mut at, mut holes) = (file, gone.from, Vec::new());
-        let to_end = |file: Option<(SegmentName, u64)>, from: Point, to: Point| {
+        let to_end = |file: Option<(SegmentName, u64)>, from: SegmentPoint, to: SegmentPoint| {
             let (name, len) = file.unwrap_or_else(|| (self.name(from, to), 0));
-            self.hole(name, true, DamagedRange { from, to: Point { pos: len.max(from.pos), ..to }, fault: gone.fault })
+            self.hole(name, true, CorruptSpan { from, to: SegmentPoint { pos: len.max(from.pos), ..to }, fault: gone.fault })
         };
 
         let mut marks: Vec<&FlushedPoint> =
-            self.within(gone.from, Point { index: gone.to.index.next(), ..gone.to }).collect();
+            self.within(gone.from, SegmentPoint { index: gone.to.index.next(), ..gone.to }).collect();
         marks.sort_by_key(|mark| mark.id.index);
         for mark in marks {
             let segment = mark.place.segment;
             if file.is_none_or(|(name, _)| name != segment) {
-                let start = Point::start_of(segment);
+                let start = SegmentPoint::start_of(segment);
                 if at.index < start.index {
                     holes.push(to_end(file, at, start));
                 }
                 (file, at) = (Some((segment, 0)), start);
             }
-            let point = Point { pos: mark.place.position, index: mark.id.index.next(), offset: mark.next_offset };
-            if point.index > at.index && point.pos >= at.pos + room(at, point) {
-                holes.push(self.hole(segment, false, DamagedRange { from: at, to: point, fault: gone.fault }));
+            let point = SegmentPoint { pos: mark.place.position, index: mark.id.index.next(), offset: mark.next_offset };
+            if point.index > at.index && point.pos >= at.pos + min_entry_bytes(at, point) {
+                holes.push(self.hole(segment, false, CorruptSpan { from: at, to: point, fault: gone.fault }));
                 at = point;
             }
         }
@@ -92,14 +92,14 @@ impl Search<'_> {
     }
 
     /// Returns the name for a missing segment file that starts at `from` and ends before `to`.
-    fn name(&self, from: Point, to: Point) -> SegmentName {
+    fn name(&self, from: SegmentPoint, to: SegmentPoint) -> SegmentName {
         let next =
             self.files.live.iter().find(|file| file.name.first_index >= to.index).map(|file| file.name.generation);
         let generation = next.unwrap_or(self.files.generation);
         SegmentName { first_index: from.index, first_offset: from.offset, generation }
     }
 
-    fn hole(&self, segment: SegmentName, ends_file: bool, bad: DamagedRange) -> Hole {
+    fn hole(&self, segment: SegmentName, ends_file: bool, bad: CorruptSpan) -> Hole {
         let damage = bad.in_file(self.dir, segment);
         let terms = self.terms(bad.from.index, bad.to.index);
         Hole { damage, ends_file, terms }
@@ -121,50 +121,50 @@ impl Search<'_> {
         let known = known.and_then(|(table, _)| table.term_at(index));
         let known = known.or(self.marks.iter().find(|mark| mark.id.index == index).map(|mark| mark.id.term));
         let before = index.0.checked_sub(1).and_then(|before| self.outcome.epochs.term_at(RaftIndex(before)));
-        known.or(before).or(self.group.cut().map(|cut| cut.term)).unwrap_or(Term(0))
+        known.or(before).or(self.group.purge_point().map(|cut| cut.term)).unwrap_or(Term(0))
     }
 
     /// Returns the position at which the log should start, or `None` if the journal has no record of the log.
-    fn first(&self) -> Option<Point> {
+    fn first(&self) -> Option<SegmentPoint> {
         let known = self.group.mark.is_some() || !self.group.checkpoints.is_empty();
-        match self.group.cut() {
+        match self.group.purge_point() {
             Some(cut) => {
                 let at = self.group.checkpoints.iter().find(|it| it.id == cut);
                 let kept = self.files.live.first().map(|file| file.name.first_offset);
                 let offset = at.map(|it| it.next_offset).or(kept).unwrap_or_default();
-                Some(Point { pos: 0, index: cut.index.next(), offset })
+                Some(SegmentPoint { pos: 0, index: cut.index.next(), offset })
             }
-            None => known.then(Point::default),
+            None => known.then(SegmentPoint::default),
         }
     }
 
     /// Returns the holes for files that are missing before the first existing file.
     fn beginning(&self) -> Vec<Hole> {
         let (Some(from), Some(next)) = (self.first(), self.files.live.first()) else { return Vec::new() };
-        let to = Point::start_of(next.name);
+        let to = SegmentPoint::start_of(next.name);
         if to.index <= from.index {
             return Vec::new();
         }
-        let from = Point { offset: from.offset.min(to.offset), ..from };
-        self.chain(None, DamagedRange { from, to, fault: Fault::Missing })
+        let from = SegmentPoint { offset: from.offset.min(to.offset), ..from };
+        self.chain(None, CorruptSpan { from, to, fault: EntryFault::Missing })
     }
 
     /// Returns the holes for durable entries that are missing after the end of the log.
     fn end(&self) -> Vec<Hole> {
         let last = self.marks.iter().max_by_key(|mark| mark.id.index).filter(|_| self.outcome.forgotten);
         let Some(mark) = last else { return Vec::new() };
-        let to = Point { pos: mark.place.position, index: mark.id.index.next(), offset: mark.next_offset };
-        let fault = self.outcome.cut.unwrap_or(Fault::Missing);
+        let to = SegmentPoint { pos: mark.place.position, index: mark.id.index.next(), offset: mark.next_offset };
+        let fault = self.outcome.cut.unwrap_or(EntryFault::Missing);
         let ends = self.outcome.files.len().checked_sub(1);
         let file = ends.map(|last| (self.files.live[last].name, self.files.live[last].len));
         let from = ends.map(|last| self.outcome.files[last].end).or(self.first());
-        from.map_or(Vec::new(), |from| self.chain(file, DamagedRange { from, to, fault }))
+        from.map_or(Vec::new(), |from| self.chain(file, CorruptSpan { from, to, fault }))
     }
 }
 
 impl Hole {
     /// Creates a hole in a cleaned segment. The segment keeps the length that is recorded in the journal.
-    pub(super) fn of_cleaned(dir: &str, listed: &CleanedFile, bad: DamagedRange) -> Self {
+    pub(super) fn of_cleaned(dir: &str, listed: &CleanedFile, bad: CorruptSpan) -> Self {
         let first = listed.term_at(bad.from.index).map(|term| (bad.from.index, term));
         let terms = listed.terms.iter().copied().chain(first).collect();
         Self { damage: bad.in_file(dir, listed.name), ends_file: false, terms }
@@ -172,7 +172,7 @@ impl Hole {
 
     /// Returns the placeholders that fill the hole. They match the lost entries in count and offsets, and also in total size unless the hole is at the end of the file.
     pub(in crate::log) fn entries(&self) -> Result<Vec<LostEntry>, LogError> {
-        let Damage { position, indexes, offsets, .. } = &self.damage;
+        let CorruptRange { position, indexes, offsets, .. } = &self.damage;
         let count = indexes.end.0 - indexes.start.0;
         let mut bytes = match self.ends_file {
             true => 0,
@@ -202,6 +202,6 @@ impl Hole {
 }
 
 /// Returns the minimum number of bytes that the entries between `from` and `to` occupy.
-fn room(from: Point, to: Point) -> u64 {
+fn min_entry_bytes(from: SegmentPoint, to: SegmentPoint) -> u64 {
     (to.index.0 - from.index.0) * MIN_ENTRY_BYTES
 }

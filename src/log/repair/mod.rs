@@ -16,5 +16,5 @@ mod tests;
 
 pub use holes::Hole;
 pub use offline::*;
-pub use online::{Gap, Gaps, MendError};
+pub use online::{RepairableRange, RepairPlan, OnlineRepairError};
 pub use scrub::{ScrubPosition, ScrubResult};

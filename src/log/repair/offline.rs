@@ -13,15 +13,15 @@ use bytes::Bytes;
 use crate::ids::{LogId, PartitionId, RaftIndex};
 use crate::log::checkpoint::{Checkpoint, FlushedPoint};
 use crate::log::disk::{Disk, DiskFile, Open};
-use crate::log::entry::{LostEntry, Point, RaftEntryKind, kind_of, term_of};
+use crate::log::entry::{LostEntry, SegmentPoint, RaftEntryKind, kind_of, term_of};
 use crate::log::epochs::EpochTable;
 use crate::log::error::LogError;
 use crate::log::journal::GroupState;
 use crate::log::name::{DAMAGED, INDEX, LOG, cleaned_directory, directory};
-use crate::log::recovery::files::Files;
-use crate::log::recovery::scan::{Scan, ScanResult, Start};
+use crate::log::recovery::files::SegmentFiles;
+use crate::log::recovery::scan::{Scan, ScanResult, ScanStart};
 use crate::log::repair::cleaned;
-use crate::log::repair::holes::{Hole, Search};
+use crate::log::repair::holes::{Hole, HoleFinder};
 use crate::log::segment::entry_reader::EntryReader;
 use crate::log::segment::path;
 use crate::protocol::batch::HEADER_BYTES;
@@ -30,9 +30,9 @@ use crate::protocol::batch::HEADER_BYTES;
 const STEP_BYTES: usize = 1 << 20;
 
 /// The result of scanning a log with [`examine`].
-pub struct Examined {
+pub struct ExaminedLog {
     dir: String,
-    files: Files,
+    files: SegmentFiles,
     outcome: ScanResult,
     read_bytes: u64,
     /// The id of the newest checkpoint. Recovery must replay the entries after it, because no durable state includes them.
@@ -45,9 +45,9 @@ pub struct Examined {
 ///
 /// # Errors
 /// If a disk operation fails.
-pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<Examined, LogError> {
+pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<ExaminedLog, LogError> {
     let dir = directory(id);
-    let files = Files::look(disk, &dir, group.cut())?;
+    let files = SegmentFiles::inspect(disk, &dir, group.purge_point())?;
     for file in &files.live {
         file.file.evict()?;
     }
@@ -55,8 +55,8 @@ pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<E
     // Collect every position that the journal records, because none of them may end up inside a hole.
     let marks = group.checkpoints.iter().filter_map(Checkpoint::mark).chain(group.mark);
     let marks: Vec<FlushedPoint> = marks.filter(|mark| files.durable_by(mark) == Some(mark.id.index)).collect();
-    let at = files.live.first().map(|file| Point::start_of(file.name)).unwrap_or_default();
-    let last = group.cut().filter(|cut| cut.index.next() == at.index);
+    let at = files.live.first().map(|file| SegmentPoint::start_of(file.name)).unwrap_or_default();
+    let last = group.purge_point().filter(|cut| cut.index.next() == at.index);
     let scan = Scan {
         files: &files,
         durable: files.durable(group),
@@ -65,9 +65,9 @@ pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<E
         epochs: EpochTable::default(),
         last: None,
     };
-    let outcome = scan.run(Start { file: 0, at, last, epochs: EpochTable::default() })?;
+    let outcome = scan.run(ScanStart { file: 0, at, last, epochs: EpochTable::default() })?;
 
-    let search = Search { dir: &dir, files: &files, outcome: &outcome, marks: &marks, group };
+    let search = HoleFinder { dir: &dir, files: &files, outcome: &outcome, marks: &marks, group };
     let (mut holes, mut read_bytes) = (Vec::new(), outcome.read_bytes);
     for listed in group.cleaned.iter().flat_map(|manifest| &manifest.files) {
         holes.extend(cleaned::holes(disk, &cleaned_directory(id), listed)?);
@@ -75,10 +75,10 @@ pub fn examine(disk: &dyn Disk, group: &GroupState, id: PartitionId) -> Result<E
     }
     holes.extend(search.holes());
     let checkpoint = group.checkpoint().map(|checkpoint| checkpoint.id);
-    Ok(Examined { dir, files, outcome, read_bytes, checkpoint, holes })
+    Ok(ExaminedLog { dir, files, outcome, read_bytes, checkpoint, holes })
 }
 
-impl Examined {
+impl ExaminedLog {
     /// Returns how many bytes were read.
     #[must_use]
     pub fn read_bytes(&self) -> u64 {
@@ -93,7 +93,7 @@ impl Examined {
 
     /// Returns the first hole after the newest checkpoint. Recovery needs the entries in such a hole, because no durable state includes them.
     #[must_use]
-    pub fn behind_checkpoint(&self) -> Option<&Hole> {
+    pub fn first_hole_after_checkpoint(&self) -> Option<&Hole> {
         let checkpoint = self.checkpoint.map(|id| id.index);
         self.holes.iter().find(|hole| checkpoint.is_none_or(|checkpoint| hole.damage.indexes.end.0 > checkpoint.0 + 1))
     }
@@ -163,7 +163,7 @@ impl Examined {
 
         let position = hole.damage.position.clone();
         let stands = position.start < position.end.min(file.len()?);
-        let kept_as = if stands { Some(self.keep(disk, file.as_ref(), hole)?) } else { None };
+        let kept_as = if stands { Some(self.back_up(disk, file.as_ref(), hole)?) } else { None };
         remove_if_there(disk, &path(dir, name, INDEX))?;
 
         let mut pos = position.start;
@@ -179,7 +179,7 @@ impl Examined {
     }
 
     /// Copies the current bytes of a hole to a backup file and returns its path. The copy is durable on return.
-    fn keep(&self, disk: &dyn Disk, file: &dyn DiskFile, hole: &Hole) -> io::Result<String> {
+    fn back_up(&self, disk: &dyn Disk, file: &dyn DiskFile, hole: &Hole) -> io::Result<String> {
         let stem = format!("{}/{}-{:020}", self.dir, hole.damage.segment, hole.damage.position.start);
         let mut to = format!("{stem}{DAMAGED}");
         let mut number = 1;

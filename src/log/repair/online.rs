@@ -15,11 +15,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::{LogId, RaftIndex, Term};
-use crate::log::entry::{Fault, MIN_ENTRY_BYTES, Point, RaftEntryKind, is_intact, kind_of, term_of};
-use crate::log::error::{Damage, LogError};
-use crate::log::partition_log::{DamageHandler, Log};
+use crate::log::entry::{EntryFault, MIN_ENTRY_BYTES, SegmentPoint, RaftEntryKind, is_intact, kind_of, term_of};
+use crate::log::error::{CorruptRange, LogError};
+use crate::log::partition_log::{CorruptionHandler, Log};
 use crate::log::segment::entry_reader::EntryReader;
-use crate::log::segment::{DamagedRange, Segment};
+use crate::log::segment::{CorruptSpan, Segment};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// The length of the header prefix that an entry's CRC does not cover: base offset, length, epoch, magic and the CRC itself.
@@ -27,7 +27,7 @@ const OUTSIDE_CRC: usize = 21;
 
 /// An error from repairing a log with another replica's entries.
 #[derive(Debug, thiserror::Error)]
-pub enum MendError {
+pub enum OnlineRepairError {
     /// The fetched entries do not match the corrupt range. Nothing was written.
     #[error("the fetched data does not match the corrupt range at entry {at}: {why}")]
     Unfit {
@@ -47,7 +47,7 @@ pub enum MendError {
     Log(#[from] LogError),
 }
 
-impl From<io::Error> for MendError {
+impl From<io::Error> for OnlineRepairError {
     fn from(error: io::Error) -> Self {
         Self::Log(error.into())
     }
@@ -55,17 +55,17 @@ impl From<io::Error> for MendError {
 
 /// A corrupt range that can be repaired with another replica's entries.
 #[derive(Debug)]
-pub struct Gap {
+pub struct RepairableRange {
     segment: Arc<Segment>,
-    bad: DamagedRange,
+    bad: CorruptSpan,
     /// The position up to which the range has been repaired.
-    at: Point,
+    at: SegmentPoint,
     floor: Term,
     /// An entry at or after the end of the range. Any replica that has this entry also has the range's original entries.
     pub witness: LogId,
 }
 
-impl Gap {
+impl RepairableRange {
     /// Returns the indexes of the entries that still need to be fetched.
     #[must_use]
     pub fn wanted(&self) -> Range<RaftIndex> {
@@ -74,8 +74,8 @@ impl Gap {
 
     /// Returns the entire corrupt range, for log messages.
     #[must_use]
-    pub fn damage(&self) -> Damage {
-        self.segment.damage(self.bad)
+    pub fn damage(&self) -> CorruptRange {
+        self.segment.corrupt_range(self.bad)
     }
 
     /// Returns whether the range extends to the end of a sealed segment. If so, the file's original length is unknown.
@@ -87,36 +87,36 @@ impl Gap {
 
 /// The corrupt ranges that remain in a log after rereading it.
 #[derive(Debug, Default)]
-pub struct Gaps {
+pub struct RepairPlan {
     /// The repairable ranges, last first, because the entries after a range identify the entries that it contained.
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<RepairableRange>,
     /// The ranges that cannot be repaired yet, because no witness identifies their original entries. Repairing a later range may provide one.
-    pub unproven: Vec<Damage>,
+    pub unproven: Vec<CorruptRange>,
 }
 
 /// A verified entry from another replica.
-struct Fetched {
-    at: Point,
-    next: Point,
+struct FetchedEntry {
+    at: SegmentPoint,
+    next: SegmentPoint,
     id: LogId,
     bytes: Bytes,
 }
 
 impl Log {
     /// Sets the handler that is notified of corruption.
-    pub fn set_damage_handler(&self, damage_handler: Box<dyn DamageHandler>) {
+    pub fn set_damage_handler(&self, damage_handler: Box<dyn CorruptionHandler>) {
         // The broker sets the handler only once, so the result can be ignored.
         drop(self.damage_handler.set(damage_handler));
     }
 
     /// Returns whether corruption in this log is repaired automatically, in which case readers can wait for the repair.
     #[must_use]
-    pub fn mends_damage(&self) -> bool {
+    pub fn repairs_corruption(&self) -> bool {
         self.damage_handler.get().is_some_and(|damage_handler| damage_handler.mends())
     }
 
     /// Reports newly found corrupt ranges to the handler.
-    pub(in crate::log) fn report_damage(&self, found: &[Damage]) {
+    pub(in crate::log) fn report_corruption(&self, found: &[CorruptRange]) {
         // The files of a closed log may already belong to another replica.
         if let Some(damage_handler) = self.damage_handler.get().filter(|_| !self.is_closed()) {
             found.iter().for_each(|damage| damage_handler.found(damage));
@@ -124,12 +124,12 @@ impl Log {
     }
 
     /// Records corruption that a reader found at `at`, making the range as small as possible. Blocks.
-    pub(in crate::log) fn record_damage(
+    pub(in crate::log) fn record_corruption(
         &self,
         segment: &Arc<Segment>,
-        at: Point,
-        fault: Fault,
-    ) -> io::Result<DamagedRange> {
+        at: SegmentPoint,
+        fault: EntryFault,
+    ) -> io::Result<CorruptSpan> {
         // The index bounds the corrupt range. Loading it may find and record more corruption.
         self.load_index(segment)?;
         let bad = {
@@ -137,9 +137,9 @@ impl Log {
             let _writer = self.writer();
             let (known, end) = {
                 let state = segment.lock();
-                (state.bad_at(at.pos), state.end)
+                (state.corruption_at(at.pos), state.end)
             };
-            let bad = DamagedRange { from: at, to: end, fault };
+            let bad = CorruptSpan { from: at, to: end, fault };
             if known.is_some()
                 || at.pos >= end.pos
                 || !self.is_live(segment)
@@ -149,31 +149,31 @@ impl Log {
             }
 
             let mark = segment.lock().index.as_ref().and_then(|index| index.after(at.pos));
-            let floor = if segment.cleaned.is_some() { Term(0) } else { self.floor(at.index) };
-            let to = segment.damage_end(at, fault, mark.unwrap_or(end), floor)?;
-            let bad = DamagedRange { to, ..bad };
-            segment.lock().add_bad(bad);
+            let floor = if segment.cleaned.is_some() { Term(0) } else { self.min_term_at(at.index) };
+            let to = segment.corruption_end(at, fault, mark.unwrap_or(end), floor)?;
+            let bad = CorruptSpan { to, ..bad };
+            segment.lock().add_corruption(bad);
             bad
         };
-        self.report_damage(&[segment.damage(bad)]);
+        self.report_corruption(&[segment.corrupt_range(bad)]);
         Ok(bad)
     }
 
     /// Records that entries are missing from the end of a segment.
-    pub(in crate::log) fn note_missing(&self, segment: &Arc<Segment>, at: Point, end: Point) {
-        let bad = DamagedRange { from: at, to: end, fault: Fault::Missing };
+    pub(in crate::log) fn note_missing(&self, segment: &Arc<Segment>, at: SegmentPoint, end: SegmentPoint) {
+        let bad = CorruptSpan { from: at, to: end, fault: EntryFault::Missing };
         let is_new = {
             let _writer = self.writer();
             let is_there = self.is_live(segment) && segment.lock().end == end;
-            is_there && segment.lock().add_bad(bad)
+            is_there && segment.lock().add_corruption(bad)
         };
         if is_new {
-            self.report_damage(&[segment.damage(bad)]);
+            self.report_corruption(&[segment.corrupt_range(bad)]);
         }
     }
 
     /// Returns the bytes and end position of the entry at `at`, if the entry is intact and has the expected term.
-    pub(super) fn read_intact(&self, segment: &Segment, at: Point, end: Point) -> io::Result<Option<(Bytes, Point)>> {
+    pub(super) fn read_intact(&self, segment: &Segment, at: SegmentPoint, end: SegmentPoint) -> io::Result<Option<(Bytes, SegmentPoint)>> {
         let mut walker = segment.entries(end.pos);
         let Ok((header, next)) = walker.entry(at)? else { return Ok(None) };
         let term = self.term_in(segment, at.index);
@@ -189,7 +189,7 @@ impl Log {
     }
 
     /// Returns a lower bound for the term of the entry at `index`.
-    fn floor(&self, index: RaftIndex) -> Term {
+    fn min_term_at(&self, index: RaftIndex) -> Term {
         let before = self.shared().id_before(index).filter(|id| id.index.next() == index);
         before.map_or(Term(0), |before| before.term)
     }
@@ -198,7 +198,7 @@ impl Log {
     ///
     /// # Errors
     /// If a disk operation fails.
-    pub fn recheck(&self, known: &[Damage]) -> Result<(), LogError> {
+    pub fn recheck(&self, known: &[CorruptRange]) -> Result<(), LogError> {
         for indexes in known.iter().map(|damage| &damage.indexes) {
             let mut next = indexes.start;
             while next < indexes.end {
@@ -223,11 +223,11 @@ impl Log {
     ///
     /// # Errors
     /// If a disk operation fails.
-    pub fn gaps(&self) -> Result<Gaps, LogError> {
-        let mut found = Gaps::default();
+    pub fn gaps(&self) -> Result<RepairPlan, LogError> {
+        let mut found = RepairPlan::default();
         let segments = self.shared().segments.clone();
         for segment in segments.iter().rev() {
-            let known = segment.lock().all_bad().to_vec();
+            let known = segment.lock().corrupt_spans().to_vec();
             for bad in known.into_iter().rev() {
                 if self.state().purged.is_some_and(|purged| bad.to.index <= purged.index.next()) {
                     // The range is purged, so no reader can request it.
@@ -235,15 +235,15 @@ impl Log {
                 }
                 let narrow = self.narrow(segment, bad)?;
                 if narrow != [bad] {
-                    segment.lock().replace_bad(bad, &narrow);
+                    segment.lock().replace_corruption(bad, &narrow);
                 }
                 for bad in narrow.into_iter().rev() {
                     match self.witness(segment, bad) {
                         Some((witness, floor)) => {
                             let (segment, at) = (Arc::clone(segment), bad.from);
-                            found.gaps.push(Gap { segment, bad, at, floor, witness });
+                            found.gaps.push(RepairableRange { segment, bad, at, floor, witness });
                         }
-                        None => found.unproven.push(segment.damage(bad)),
+                        None => found.unproven.push(segment.corrupt_range(bad)),
                     }
                 }
             }
@@ -252,7 +252,7 @@ impl Log {
     }
 
     /// Returns the parts of a corrupt range that are actually unreadable.
-    fn narrow(&self, segment: &Segment, bad: DamagedRange) -> Result<Vec<DamagedRange>, LogError> {
+    fn narrow(&self, segment: &Segment, bad: CorruptSpan) -> Result<Vec<CorruptSpan>, LogError> {
         if bad.from.pos == bad.to.pos {
             return Ok(vec![bad]);
         }
@@ -266,11 +266,11 @@ impl Log {
                     at = next;
                     continue;
                 }
-                Ok((header, _)) => Fault::Epoch(header.leader_epoch),
+                Ok((header, _)) => EntryFault::Epoch(header.leader_epoch),
                 Err(fault) => fault,
             };
-            let to = segment.damage_end(at, fault, bad.to, self.floor(at.index))?;
-            parts.push(DamagedRange { from: at, to, fault });
+            let to = segment.corruption_end(at, fault, bad.to, self.min_term_at(at.index))?;
+            parts.push(CorruptSpan { from: at, to, fault });
             at = to;
         }
         // If the scan did not end exactly at the end of the range, it misread other bytes as entries, so keep the whole range.
@@ -278,8 +278,8 @@ impl Log {
     }
 
     /// Returns a witness that identifies the original entries of a corrupt range, and the term of the entry before the range.
-    fn witness(&self, segment: &Arc<Segment>, bad: DamagedRange) -> Option<(LogId, Term)> {
-        let floor = self.floor(bad.from.index);
+    fn witness(&self, segment: &Arc<Segment>, bad: CorruptSpan) -> Option<(LogId, Term)> {
+        let floor = self.min_term_at(bad.from.index);
         let group = self.journal.group(self.id);
         let last = RaftIndex(bad.to.index.0.checked_sub(1)?);
         // Prefer the journal, because its data was not read from the corrupt log.
@@ -298,7 +298,7 @@ impl Log {
         }
         let next = shared.segment_of_index(bad.to.index)?;
         let pos = if Arc::ptr_eq(next, segment) { bad.to.pos } else { 0 };
-        let is_damaged = next.lock().bad_at(pos).is_some();
+        let is_damaged = next.lock().corruption_at(pos).is_some();
         let term = shared.epochs.term_at(bad.to.index).filter(|_| !is_damaged)?;
         Some((LogId { term, index: bad.to.index }, floor))
     }
@@ -344,8 +344,8 @@ impl Log {
     ///
     /// # Errors
     /// See [`MendError`].
-    pub fn mend(&self, gap: &mut Gap, lent: &Bytes) -> Result<bool, MendError> {
-        let entries = self.check_lent(gap, lent)?;
+    pub fn repair_range(&self, gap: &mut RepairableRange, lent: &Bytes) -> Result<bool, OnlineRepairError> {
+        let entries = self.verify_fetched(gap, lent)?;
         let last = entries.last().expect("at least one entry was verified");
         let (next, floor) = (last.next, last.id.term);
 
@@ -353,12 +353,12 @@ impl Log {
             // The writer lock excludes appends, truncations and deletions.
             let writer = self.writer();
             self.check_writable(&writer)?;
-            self.check_still_there(gap)?;
+            self.check_still_corrupt(gap)?;
             let file = gap.segment.file.as_ref();
             for entry in &entries {
                 if !is_same(gap, entry)? {
                     let written = file.write_at(entry.at.pos, &[IoSlice::new(&entry.bytes)]);
-                    written.map_err(|error| self.unless_full(error.into()))?;
+                    written.map_err(|error| self.fail_unless_full(error.into()))?;
                 }
             }
         }
@@ -368,7 +368,7 @@ impl Log {
 
         let writer = self.writer();
         self.check_writable(&writer)?;
-        self.check_still_there(gap)?;
+        self.check_still_corrupt(gap)?;
         (gap.at, gap.floor) = (next, floor);
         {
             let mut shared = self.shared_mut();
@@ -381,20 +381,20 @@ impl Log {
         Ok(true)
     }
 
-    fn check_still_there(&self, gap: &Gap) -> Result<(), MendError> {
-        let is_there = self.is_live(&gap.segment) && gap.segment.lock().all_bad().contains(&gap.bad);
-        if is_there { Ok(()) } else { Err(MendError::Gone) }
+    fn check_still_corrupt(&self, gap: &RepairableRange) -> Result<(), OnlineRepairError> {
+        let is_there = self.is_live(&gap.segment) && gap.segment.lock().corrupt_spans().contains(&gap.bad);
+        if is_there { Ok(()) } else { Err(OnlineRepairError::Gone) }
     }
 
     /// Syncs a segment that was modified in place, without blocking appends. Errors are ignored if the segment was deleted or the log was closed in the meantime, because the file may then belong to another replica.
     pub(super) fn sync_if_live(&self, segment: &Arc<Segment>) -> Result<(), LogError> {
         match segment.file.sync() {
-            Err(error) if self.is_live(segment) && !self.is_closed() => Err(self.unless_full(LogError::Io(error))),
+            Err(error) if self.is_live(segment) && !self.is_closed() => Err(self.fail_unless_full(LogError::Io(error))),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn unless_full(&self, error: LogError) -> LogError {
+    pub(super) fn fail_unless_full(&self, error: LogError) -> LogError {
         if !matches!(error, LogError::Full) {
             self.failed.store(true, std::sync::atomic::Ordering::Release);
         }
@@ -402,25 +402,25 @@ impl Log {
     }
 
     /// Verifies that all fetched entries belong in the corrupt range, before any of them is written.
-    fn check_lent(&self, gap: &Gap, lent: &Bytes) -> Result<Vec<Fetched>, MendError> {
+    fn verify_fetched(&self, gap: &RepairableRange, lent: &Bytes) -> Result<Vec<FetchedEntry>, OnlineRepairError> {
         let known = self.journal.group(self.id).terms();
         let (mut at, mut term, mut from, mut entries) = (gap.at, gap.floor, 0, Vec::new());
         let limit = if gap.ends_file() { u64::MAX } else { gap.bad.to.pos };
         while from < lent.len() {
-            let unfit = |why: &dyn std::fmt::Display| MendError::Unfit { at: at.index, why: why.to_string() };
-            let header = BatchHeader::parse(&lent[from..]).map_err(|_| unfit(&Fault::Header))?;
+            let unfit = |why: &dyn std::fmt::Display| OnlineRepairError::Unfit { at: at.index, why: why.to_string() };
+            let header = BatchHeader::parse(&lent[from..]).map_err(|_| unfit(&EntryFault::Header))?;
             let next = at.step(&header, limit).map_err(|fault| unfit(&fault))?;
             let whole = from.checked_add(header.size_bytes()).filter(|end| *end <= lent.len());
-            let bytes = lent.slice(from..whole.ok_or_else(|| unfit(&Fault::Length))?);
+            let bytes = lent.slice(from..whole.ok_or_else(|| unfit(&EntryFault::Length))?);
             if !is_intact(&bytes) {
-                return Err(unfit(&Fault::Crc));
+                return Err(unfit(&EntryFault::Crc));
             }
 
             let found = term_of(&header);
             let exact =
                 known.as_ref().filter(|(_, upto)| at.index <= *upto).and_then(|(table, _)| table.term_at(at.index));
             if found < term || found > gap.witness.term || exact.is_some_and(|exact| exact != found) {
-                return Err(unfit(&Fault::Epoch(header.leader_epoch)));
+                return Err(unfit(&EntryFault::Epoch(header.leader_epoch)));
             }
             if kind_of(&header) == Some(RaftEntryKind::Lost) {
                 return Err(unfit(&"the entry is also lost on the other replica"));
@@ -436,17 +436,17 @@ impl Log {
             }
 
             from += bytes.len();
-            entries.push(Fetched { at, next, id: LogId { term: found, index: at.index }, bytes });
+            entries.push(FetchedEntry { at, next, id: LogId { term: found, index: at.index }, bytes });
             (at, term) = (next, found);
         }
         if entries.is_empty() {
-            return Err(MendError::Unfit { at: at.index, why: "the other replica returned no entries".to_owned() });
+            return Err(OnlineRepairError::Unfit { at: at.index, why: "the other replica returned no entries".to_owned() });
         }
         Ok(entries)
     }
 
     /// Reads a repaired range back to verify it, and makes it available to readers again.
-    fn end_repair(&self, gap: &Gap, last: LogId, end: Point) -> Result<(), MendError> {
+    fn end_repair(&self, gap: &RepairableRange, last: LogId, end: SegmentPoint) -> Result<(), OnlineRepairError> {
         let file = gap.segment.file.as_ref();
         let mut walker = EntryReader::entries(file, end.pos);
         let mut at = gap.bad.from;
@@ -454,7 +454,7 @@ impl Log {
             match walker.entry(at)? {
                 Ok((_, next)) => at = next,
                 Err(fault) => {
-                    return Err(MendError::Unfit { at: at.index, why: format!("read back: {fault}") });
+                    return Err(OnlineRepairError::Unfit { at: at.index, why: format!("read back: {fault}") });
                 }
             }
         }
@@ -463,7 +463,7 @@ impl Log {
         if ends_file && end.pos < gap.bad.to.pos {
             // The corrupt range was longer than the original entries, so truncate the excess.
             let cut = file.set_len(end.pos).and_then(|()| file.sync());
-            cut.map_err(|error| self.unless_full(LogError::Io(error)))?;
+            cut.map_err(|error| self.fail_unless_full(LogError::Io(error)))?;
         }
 
         let mut guard = self.shared_mut();
@@ -471,7 +471,7 @@ impl Log {
         let mut state = gap.segment.lock();
         let end_pos = if ends_file { end.pos } else { state.end.pos };
         state.end.pos = end_pos;
-        state.replace_bad(gap.bad, &[]);
+        state.replace_corruption(gap.bad, &[]);
         drop(state);
         for known in [&mut shared.last, &mut shared.flushed] {
             // If the log's last entry was corrupt, its term was only a guess. Replace it with the actual term.
@@ -484,7 +484,7 @@ impl Log {
 }
 
 /// Returns whether the segment already contains exactly the bytes of the fetched entry.
-fn is_same(gap: &Gap, entry: &Fetched) -> Result<bool, MendError> {
+fn is_same(gap: &RepairableRange, entry: &FetchedEntry) -> Result<bool, OnlineRepairError> {
     let mut walker = gap.segment.entries(entry.next.pos);
     let stands = walker.bytes(entry.at.pos, entry.bytes.len())?;
     if *stands == *entry.bytes {
@@ -493,5 +493,5 @@ fn is_same(gap: &Gap, entry: &Fetched) -> Result<bool, MendError> {
     // If only fields outside the CRC are corrupt, the rest of the local entry is intact and must match the fetched entry.
     let is_readable = stands.len() == entry.bytes.len() && stands.len() >= HEADER_BYTES && is_intact(stands);
     let differs = is_readable && stands[OUTSIDE_CRC..] != entry.bytes[OUTSIDE_CRC..];
-    if differs { Err(MendError::Differs(entry.at.index)) } else { Ok(false) }
+    if differs { Err(OnlineRepairError::Differs(entry.at.index)) } else { Ok(false) }
 }

@@ -9,8 +9,8 @@ use crate::ids::{LogId, Offset, RaftIndex};
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
 use crate::log::entry::RaftEntryKind;
-use crate::log::partition_log::DamageHandler;
-use crate::log::repair::online::MendError;
+use crate::log::partition_log::CorruptionHandler;
+use crate::log::repair::online::OnlineRepairError;
 use crate::log::test_kit::{Kit, PARTITION, batch};
 use crate::log::*;
 use crate::sync::Mutex;
@@ -55,7 +55,7 @@ fn path(name: &str) -> String {
 }
 
 /// Repairs all corruption in `log` with entries from `from`, a few at a time.
-fn mend(log: &Log, from: &Log) -> Result<(), MendError> {
+fn repair_from(log: &Log, from: &Log) -> Result<(), OnlineRepairError> {
     loop {
         let found = log.gaps()?;
         let Some(mut gap) = found.gaps.into_iter().next() else {
@@ -64,7 +64,7 @@ fn mend(log: &Log, from: &Log) -> Result<(), MendError> {
         };
         loop {
             let lent = from.read_for_repair(gap.wanted(), gap.witness, 400)?;
-            if log.mend(&mut gap, &lent)? {
+            if log.repair_range(&mut gap, &lent)? {
                 break;
             }
         }
@@ -133,7 +133,7 @@ fn any_flipped_bit_is_mended_and_nothing_else_changes() {
             }
         }
         found += u64::from(!kit.log.damage().is_empty());
-        mend(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}, {name} at {pos}: {error}"));
+        repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}, {name} at {pos}: {error}"));
         assert_whole(&kit, &before, &format!("seed {seed}"));
         assert_same(&kit, &peer, &format!("seed {seed}"));
         let kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
@@ -166,7 +166,7 @@ fn several_damages_are_mended_together() {
         while let Some(next) = kit.log.scrub(place, 300, false).expect("the disk works").next {
             place = Some(next);
         }
-        mend(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_whole(&kit, &before, &format!("seed {seed}"));
         assert_same(&kit, &peer, &format!("seed {seed}"));
     }
@@ -191,7 +191,7 @@ fn files_that_are_too_short_are_filled() {
         while let Some(next) = kit.log.scrub(place, 3000, false).expect("the disk works").next {
             place = Some(next);
         }
-        mend(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_same(&kit, &peer, &format!("seed {seed}"));
         let kit = Kit::open(kit.disk.after_power_cut(), SEGMENT_BYTES, false);
         assert!(kit.recovered.damage.is_empty(), "seed {seed}: {:?}", kit.recovered);
@@ -216,7 +216,7 @@ fn a_mending_that_is_cut_short_is_finished_by_the_next() {
     let (kit, _) = damaged(0);
     assert_eq!(kit.recovered.damage.len(), 2, "{:?}", kit.recovered);
     let first = kit.disk.ops();
-    mend(&kit.log, &peer.log).expect("the disk works");
+    repair_from(&kit.log, &peer.log).expect("the disk works");
     let ops = kit.disk.ops();
     assert!(ops >= first + 4, "two writes and two syncs at least");
     for op in first..ops {
@@ -226,11 +226,11 @@ fn a_mending_that_is_cut_short_is_finished_by_the_next() {
                 true => kit.disk.cut_power_at(op),
                 false => kit.disk.kill_at(op),
             }
-            assert!(mend(&kit.log, &peer.log).is_err());
+            assert!(repair_from(&kit.log, &peer.log).is_err());
             let disk = if cut { kit.disk.after_power_cut() } else { kit.disk.crash_process() };
             let kit = Kit::open(disk, SEGMENT_BYTES, false);
             assert!(!kit.recovered.forgotten && kit.recovered.cut.is_none(), "cut at {op}: {:?}", kit.recovered);
-            mend(&kit.log, &peer.log).expect("the disk works");
+            repair_from(&kit.log, &peer.log).expect("the disk works");
             assert_whole(&kit, &before, &format!("cut at {op}"));
             assert_same(&kit, &peer, "repaired");
         }
@@ -245,8 +245,8 @@ fn nothing_is_taken_that_did_not_stand_there() {
     let mut gap = kit.log.gaps().expect("the disk works").gaps.remove(0);
     let good = peer.log.read_for_repair(gap.wanted(), gap.witness, u64::MAX).expect("it has them");
     let mut refused = |lent: Bytes, what: &str| {
-        let error = kit.log.mend(&mut gap, &lent).expect_err(what);
-        assert!(matches!(error, MendError::Unfit { .. }), "{what}: {error}");
+        let error = kit.log.repair_range(&mut gap, &lent).expect_err(what);
+        assert!(matches!(error, OnlineRepairError::Unfit { .. }), "{what}: {error}");
         assert_eq!(logs(&kit.disk), unchanged, "{what}");
     };
     refused(Bytes::new(), "nothing");
@@ -259,7 +259,7 @@ fn nothing_is_taken_that_did_not_stand_there() {
         refused(bad.into(), "a flipped bit");
     }
     refused([&good[..], &good[..]].concat().into(), "more entries than requested");
-    assert!(kit.log.mend(&mut gap, &good).expect("it fits"));
+    assert!(kit.log.repair_range(&mut gap, &good).expect("it fits"));
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn an_entry_that_can_be_read_is_never_changed() {
     assert!(kit.read(first, 99, end.0).is_err());
     let bytes_before = kit.disk.counters().bytes_written;
     let peer = replica(2, SEGMENT_BYTES);
-    mend(&kit.log, &peer.log).expect("the disk works");
+    repair_from(&kit.log, &peer.log).expect("the disk works");
     assert_whole(&kit, &before, "repaired");
     let written = kit.disk.counters().bytes_written - bytes_before;
     assert!(written < 1200, "one entry was written, not all: {written} bytes");
@@ -309,10 +309,10 @@ fn an_entry_that_can_be_read_is_never_changed() {
 }
 
 #[derive(Default)]
-struct Heard(Arc<Mutex<Vec<Damage>>>);
+struct RecordingHandler(Arc<Mutex<Vec<CorruptRange>>>);
 
-impl DamageHandler for Heard {
-    fn found(&self, damage: &Damage) {
+impl CorruptionHandler for RecordingHandler {
+    fn found(&self, damage: &CorruptRange) {
         self.0.lock().push(damage.clone());
     }
     fn remains(&self) {}
@@ -325,7 +325,7 @@ impl DamageHandler for Heard {
 fn the_scrub_finds_what_no_client_reads_and_tells_it_once() {
     let kit = replica(1, SEGMENT_BYTES);
     let name = kit.files(".log")[2].clone();
-    let heard = Heard::default();
+    let heard = RecordingHandler::default();
     let told = Arc::clone(&heard.0);
     kit.log.set_damage_handler(Box::new(heard));
     let scrub = || {
@@ -378,8 +378,8 @@ fn a_log_that_has_ended_is_neither_mended_nor_written_again() {
     let lent = peer.log.read_for_repair(gap.wanted(), gap.witness, u64::MAX).expect("it has them");
     kit.log.close();
     let ops = kit.disk.ops();
-    let mended = kit.log.mend(&mut gap, &lent);
-    assert!(matches!(mended, Err(MendError::Log(LogError::Closed))), "{mended:?}");
+    let mended = kit.log.repair_range(&mut gap, &lent);
+    assert!(matches!(mended, Err(OnlineRepairError::Log(LogError::Closed))), "{mended:?}");
     assert_eq!(kit.disk.ops(), ops, "a closed log must not touch its files");
 
     let name = peer.files(".log")[1].clone();
@@ -448,7 +448,7 @@ fn a_log_without_its_first_file_serves_the_rest_and_gets_it_back() {
         assert_eq!(end, peer.log.state().log_end_offset, "{what}");
         assert!(matches!(kit.read(0, 99, end.0), Err(ReadError::Corrupt(_))), "{what}");
         assert!(!kit.read(lost.offsets.end.0, 99, end.0).expect("served").is_empty(), "{what}");
-        mend(&kit.log, &peer.log).unwrap_or_else(|error| panic!("{what}: {error}"));
+        repair_from(&kit.log, &peer.log).unwrap_or_else(|error| panic!("{what}: {error}"));
         assert_same(&kit, &peer, &what);
         let kit = kit.restart(SEGMENT_BYTES);
         assert!(kit.recovered.damage.is_empty(), "{what}: {:?}", kit.recovered);

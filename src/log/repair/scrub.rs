@@ -3,20 +3,20 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use crate::log::entry::{Fault, Point, term_of};
+use crate::log::entry::{EntryFault, SegmentPoint, term_of};
 use crate::log::error::LogError;
 use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
 use crate::log::segment::entry_reader::EntryReader;
 
 /// How far the scrub stays behind the tail of an active log, because the kernel must write dirty pages back before it can read them directly from the device.
-const BEHIND_APPENDS: u64 = 1 << 20;
+const TAIL_SKIP_BYTES: u64 = 1 << 20;
 
 /// The position at which a scrub resumes.
 #[derive(Clone, Debug)]
 pub struct ScrubPosition {
     segment: Arc<Segment>,
-    at: Point,
+    at: SegmentPoint,
 }
 
 /// The outcome of one scrub step.
@@ -39,7 +39,7 @@ impl Log {
         let mut done = ScrubResult::default();
         let Some(ScrubPosition { segment, mut at }) = self.scrub_from(from) else { return Ok(done) };
         if at.pos == 0
-            && !segment.lock().all_bad().is_empty()
+            && !segment.lock().corrupt_spans().is_empty()
             && let Some(damage_handler) = self.damage_handler.get()
         {
             damage_handler.remains();
@@ -47,12 +47,12 @@ impl Log {
 
         let (end, upto) = {
             let state = segment.lock();
-            let left_out = if rests { 0 } else { BEHIND_APPENDS };
+            let left_out = if rests { 0 } else { TAIL_SKIP_BYTES };
             (state.end, if state.sealed { state.end.pos } else { state.synced.saturating_sub(left_out) })
         };
-        let mut walker = EntryReader::of_device(segment.file.as_ref(), end.pos);
+        let mut walker = EntryReader::direct(segment.file.as_ref(), end.pos);
         while at.pos < upto && done.bytes < max_bytes {
-            let known = segment.lock().bad_at(at.pos);
+            let known = segment.lock().corruption_at(at.pos);
             if let Some(bad) = known {
                 at = bad.to;
                 continue;
@@ -64,7 +64,7 @@ impl Log {
                     at = next;
                     continue;
                 }
-                Ok((header, _)) => Fault::Epoch(header.leader_epoch),
+                Ok((header, _)) => EntryFault::Epoch(header.leader_epoch),
                 Err(fault) => fault,
             };
             at = match self.rewrite(&segment, at)? {
@@ -72,36 +72,36 @@ impl Log {
                     done.rewritten += 1;
                     next
                 }
-                None => self.record_damage(&segment, at, fault)?.to,
+                None => self.record_corruption(&segment, at, fault)?.to,
             };
         }
 
         let is_over = at.pos >= end.pos;
-        if is_over && at.index < end.index && !segment.lock().all_bad().iter().any(|bad| bad.from == at) {
+        if is_over && at.index < end.index && !segment.lock().corrupt_spans().iter().any(|bad| bad.from == at) {
             self.note_missing(&segment, at, end);
         }
-        done.next = if at.pos < upto { Some(ScrubPosition { segment, at }) } else { self.scrub_behind(Some(&segment)) };
+        done.next = if at.pos < upto { Some(ScrubPosition { segment, at }) } else { self.scrub_after(Some(&segment)) };
         Ok(done)
     }
 
     fn scrub_from(&self, from: Option<ScrubPosition>) -> Option<ScrubPosition> {
         match from {
             Some(place) if self.is_live(&place.segment) => Some(place),
-            gone => self.scrub_behind(gone.as_ref().map(|place| &*place.segment)),
+            gone => self.scrub_after(gone.as_ref().map(|place| &*place.segment)),
         }
     }
 
     /// Returns the start of the segment after `segment`, or of the first segment if `segment` is `None`. Cleaned segments come before the Raft log segments.
-    fn scrub_behind(&self, segment: Option<&Segment>) -> Option<ScrubPosition> {
+    fn scrub_after(&self, segment: Option<&Segment>) -> Option<ScrubPosition> {
         let place = |it: &Segment| (it.cleaned.is_none(), it.name.first_index, it.name.first_offset);
         let shared = self.shared();
         let next =
             shared.cleaned.segments.iter().chain(&shared.segments).find(|it| Some(place(it)) > segment.map(place))?;
-        Some(ScrubPosition { segment: Arc::clone(next), at: Point::start_of(next.name) })
+        Some(ScrubPosition { segment: Arc::clone(next), at: SegmentPoint::start_of(next.name) })
     }
 
     /// Rewrites an entry that is corrupt on disk from its copy in the page cache. Returns the position after the entry, or `None` if the cached copy is also corrupt.
-    fn rewrite(&self, segment: &Arc<Segment>, at: Point) -> Result<Option<Point>, LogError> {
+    fn rewrite(&self, segment: &Arc<Segment>, at: SegmentPoint) -> Result<Option<SegmentPoint>, LogError> {
         let next = {
             let writer = self.writer();
             self.check_writable(&writer)?;
@@ -110,7 +110,7 @@ impl Log {
                 return Ok(Some(end));
             }
             let Some((bytes, next)) = self.read_intact(segment, at, end)? else { return Ok(None) };
-            segment.file.write_at(at.pos, &[IoSlice::new(&bytes)]).map_err(|error| self.unless_full(error.into()))?;
+            segment.file.write_at(at.pos, &[IoSlice::new(&bytes)]).map_err(|error| self.fail_unless_full(error.into()))?;
             next
         };
         self.sync_if_live(segment)?;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use crate::ids::{LogId, Offset, RaftIndex, Term};
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
-use crate::log::entry::{Body, RaftEntryKind, StoredEntry};
+use crate::log::entry::{EntryBody, RaftEntryKind, StoredEntry};
 use crate::log::journal::Journal;
 use crate::log::name::DAMAGED;
-use crate::log::repair::offline::{Examined, examine};
+use crate::log::repair::offline::{ExaminedLog, examine};
 use crate::log::test_kit::{Kit, PARTITION, batch};
 use crate::log::*;
 
@@ -36,7 +36,7 @@ fn stored(seed: u64) -> (Kit, Vec<StoredEntry>) {
     (kit, entries)
 }
 
-fn look(disk: &MemDisk) -> Examined {
+fn examine_disk(disk: &MemDisk) -> ExaminedLog {
     let groups = Journal::inspect(disk).expect("a whole journal");
     examine(disk, groups.get(&PARTITION).expect("known"), PARTITION).expect("the disk works")
 }
@@ -68,7 +68,7 @@ fn check(disk: &MemDisk, entries: &[StoredEntry], holes: &[Hole], clean: bool) {
     assert_eq!(state.last.map(|id| id.index), Some(last.id.index), "indexes are preserved");
     let found = kit.log.read_entries(RaftIndex(0)..last.id.index.next(), u64::MAX).expect("all can be read");
     for (found, entry) in found.iter().zip(entries) {
-        let is_lost = matches!(found.body, Body::Raft { kind: RaftEntryKind::Lost, .. });
+        let is_lost = matches!(found.body, EntryBody::Raft { kind: RaftEntryKind::Lost, .. });
         assert_eq!(is_lost, is_in(holes, entry.id), "{} of {holes:?}", entry.id);
         assert!(is_lost || found == entry, "{}", entry.id);
     }
@@ -76,12 +76,12 @@ fn check(disk: &MemDisk, entries: &[StoredEntry], holes: &[Hole], clean: bool) {
     // A new entry must not reuse the index of a lost entry.
     assert_eq!(kit.append(9, batch(1, 1, 10)), LogId { term: Term(9), index: last.id.index.next() });
     let again = kit.disk.crash_process();
-    assert!(look(&again).holes.is_empty(), "a repaired log has no holes");
+    assert!(examine_disk(&again).holes.is_empty(), "a repaired log has no holes");
 }
 
 /// Fetches from every offset, as a consumer would, and checks the returned batches.
 fn served(kit: &Kit, entries: &[StoredEntry], holes: &[Hole]) {
-    let batches = |entry: &&StoredEntry| matches!(entry.body, Body::Records(_)) && !is_in(holes, entry.id);
+    let batches = |entry: &&StoredEntry| matches!(entry.body, EntryBody::Records(_)) && !is_in(holes, entry.id);
     let kept: Vec<(&StoredEntry, &bytes::Bytes)> =
         entries.iter().filter(batches).map(|it| (it, bytes_of(it))).collect();
     let end = kit.log.state().log_end_offset;
@@ -102,14 +102,14 @@ fn served(kit: &Kit, entries: &[StoredEntry], holes: &[Hole]) {
 
 fn bytes_of(entry: &StoredEntry) -> &bytes::Bytes {
     match &entry.body {
-        Body::Records(bytes) | Body::Raft { body: bytes, .. } => bytes,
+        EntryBody::Records(bytes) | EntryBody::Raft { body: bytes, .. } => bytes,
     }
 }
 
 /// Examines and repairs a log. Asserts that examining changes nothing, and that the repair backs up the bytes that it overwrites.
 fn repair(disk: &MemDisk) -> Vec<Hole> {
     let (before, ops) = (files(disk), disk.ops());
-    let examined = look(disk);
+    let examined = examine_disk(disk);
     assert_eq!(disk.ops(), ops, "examining a log does not modify it");
     let kept = examined.apply(disk).expect("the disk works");
     let after = files(disk);
@@ -204,16 +204,16 @@ fn a_repair_that_the_power_cuts_is_finished_by_the_next() {
     };
     let (disk, _) = damaged(0);
     let first = disk.ops();
-    let all = look(&disk);
+    let all = examine_disk(&disk);
     all.apply(&disk).expect("the disk works");
     let holes = all.holes;
     for op in first..disk.ops() {
         let (disk, entries) = damaged(0);
         let disk = disk.seeded(op);
         disk.cut_power_at(op);
-        assert!(look(&disk).apply(&disk).is_err());
+        assert!(examine_disk(&disk).apply(&disk).is_err());
         let disk = disk.after_power_cut();
-        let rest = look(&disk);
+        let rest = examine_disk(&disk);
         rest.apply(&disk).expect("the disk works");
         assert!(files(&disk).keys().any(|name| name.ends_with(DAMAGED)), "cut at {op}");
         check(&disk, &entries, &holes, false);
@@ -228,7 +228,7 @@ fn a_whole_log_has_no_holes_whatever_its_last_life_left_unsynced() {
     kit.append(10, batch(8, 1, 100));
     for seed in 0..30 {
         let disk = kit.disk.clone().seeded(seed);
-        assert!(look(&disk).holes.is_empty());
+        assert!(examine_disk(&disk).holes.is_empty());
     }
-    assert!(look(&kit.disk.after_power_cut()).holes.is_empty());
+    assert!(examine_disk(&kit.disk.after_power_cut()).holes.is_empty());
 }

@@ -5,10 +5,10 @@ use std::io;
 use super::checked_chunks::{CHUNK_BYTES, chunks};
 use super::entry_reader::{EntryReader, ReadWatcher};
 use super::resync::resync;
-use super::{DamagedRange, Segment};
+use super::{CorruptSpan, Segment};
 use crate::ids::{RaftIndex, Term};
-use crate::log::entry::{Fault, Point};
-use crate::log::error::Damage;
+use crate::log::entry::{EntryFault, SegmentPoint};
+use crate::log::error::CorruptRange;
 
 impl ReadWatcher for Segment {
     /// Marks chunks that were evicted from the page cache as unverified. This must happen before the read, which loads them again and would hide the eviction from a later fetch.
@@ -40,7 +40,7 @@ impl Segment {
         from: u64,
         to: u64,
         term_at: &dyn Fn(RaftIndex) -> Option<Term>,
-    ) -> io::Result<Vec<Damage>> {
+    ) -> io::Result<Vec<CorruptRange>> {
         let range = chunks(from, to);
         let (first_byte, last_byte) = (range.start * CHUNK_BYTES, range.end * CHUNK_BYTES);
         let (mut at, end, mended) = {
@@ -54,7 +54,7 @@ impl Segment {
         let mut found = Vec::new();
         let mut walker = self.entries(end.pos);
         while at.pos < end.pos.min(last_byte) {
-            let known = self.lock().bad_at(at.pos);
+            let known = self.lock().corruption_at(at.pos);
             if let Some(bad) = known {
                 at = bad.to;
                 continue;
@@ -62,7 +62,7 @@ impl Segment {
             let entry = match walker.header(at)? {
                 Ok((_, next)) if next.pos <= first_byte => Ok(next),
                 Ok((header, _)) if term_at(at.index).is_some_and(|term| term.0 != epoch(header.leader_epoch)) => {
-                    Err((Fault::Epoch(header.leader_epoch), None))
+                    Err((EntryFault::Epoch(header.leader_epoch), None))
                 }
                 Ok((_, next)) => match walker.entry(at)? {
                     Ok(_) => Ok(next),
@@ -75,9 +75,9 @@ impl Segment {
                 Err((fault, next)) => {
                     let mut state = self.lock();
                     let to = next.or_else(|| state.index.as_ref()?.after(at.pos)).unwrap_or(state.end);
-                    let bad = DamagedRange { from: at, to, fault };
-                    if state.mended == mended && state.add_bad(bad) {
-                        found.push(self.damage(bad));
+                    let bad = CorruptSpan { from: at, to, fault };
+                    if state.mended == mended && state.add_corruption(bad) {
+                        found.push(self.corrupt_range(bad));
                     }
                     to
                 }
@@ -96,12 +96,12 @@ impl Segment {
     /// Finds the end of the corrupt range that starts at `at`. Blocks.
     ///
     /// If the entry's header is still valid and another entry follows it, the range covers only this entry. Otherwise it ends at the first position from which intact entries with a term of at least `floor` lead to `known`.
-    pub(in crate::log) fn damage_end(&self, at: Point, fault: Fault, known: Point, floor: Term) -> io::Result<Point> {
+    pub(in crate::log) fn corruption_end(&self, at: SegmentPoint, fault: EntryFault, known: SegmentPoint, floor: Term) -> io::Result<SegmentPoint> {
         if known.pos <= at.pos || known.index <= at.index {
             return Ok(known);
         }
         let mut walker = self.headers(known.pos);
-        if matches!(fault, Fault::Crc | Fault::Epoch(_))
+        if matches!(fault, EntryFault::Crc | EntryFault::Epoch(_))
             && let Ok((_, next)) = walker.header(at)?
             && (next == known || walker.header(next)?.is_ok())
         {

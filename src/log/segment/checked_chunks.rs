@@ -7,7 +7,7 @@ pub(in crate::log) struct CheckedChunks(Vec<u64>);
 
 impl CheckedChunks {
     pub(in crate::log) fn set(&mut self, chunk: u64, checked: bool) {
-        let (word, bit) = Self::place(chunk);
+        let (word, bit) = Self::word_and_bit(chunk);
         if checked {
             if self.0.len() <= word {
                 self.0.resize(word + 1, 0);
@@ -19,7 +19,7 @@ impl CheckedChunks {
     }
 
     pub(in crate::log) fn is_set(&self, chunk: u64) -> bool {
-        let (word, bit) = Self::place(chunk);
+        let (word, bit) = Self::word_and_bit(chunk);
         self.0.get(word).is_some_and(|word| word & bit != 0)
     }
 
@@ -30,7 +30,7 @@ impl CheckedChunks {
         }
     }
 
-    fn place(chunk: u64) -> (usize, u64) {
+    fn word_and_bit(chunk: u64) -> (usize, u64) {
         (usize::try_from(chunk / 64).expect("the bitmap index fits in usize"), 1 << (chunk % 64))
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::log::disk::DiskFile;
-use crate::log::entry::{Fault, Point, is_intact, may_be_newer, size_of};
+use crate::log::entry::{EntryFault, SegmentPoint, is_intact, may_be_newer, size_of};
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// The read-ahead size when reading only headers.
@@ -52,12 +52,12 @@ impl<'a> EntryReader<'a> {
     }
 
     /// Creates a reader for complete entries with a small read-ahead, for callers that read only a little at a time.
-    pub(in crate::log) fn in_steps(file: &'a dyn DiskFile, end: u64) -> Self {
+    pub(in crate::log) fn incremental(file: &'a dyn DiskFile, end: u64) -> Self {
         Self { window: DEVICE_WINDOW, ..Self::headers(file, end) }
     }
 
     /// Creates a reader for complete entries that bypasses the page cache.
-    pub(in crate::log) fn of_device(file: &'a dyn DiskFile, end: u64) -> Self {
+    pub(in crate::log) fn direct(file: &'a dyn DiskFile, end: u64) -> Self {
         Self { window: DEVICE_WINDOW, of_device: true, ..Self::headers(file, end) }
     }
 
@@ -66,32 +66,32 @@ impl<'a> EntryReader<'a> {
     }
 
     /// Reads the header at `point`. Returns the header and the boundary after its entry.
-    pub(in crate::log) fn header(&mut self, point: Point) -> io::Result<Result<(BatchHeader, Point), Fault>> {
+    pub(in crate::log) fn header(&mut self, point: SegmentPoint) -> io::Result<Result<(BatchHeader, SegmentPoint), EntryFault>> {
         let bytes = self.bytes(point.pos, HEADER_BYTES)?;
-        let Ok(header) = BatchHeader::parse(bytes) else { return Ok(Err(Fault::Header)) };
+        let Ok(header) = BatchHeader::parse(bytes) else { return Ok(Err(EntryFault::Header)) };
         let next = point.step(&header, self.end);
         self.far = size_of(&header) > u64::try_from(self.window).expect("a small number");
         Ok(next.map(|next| (header, next)))
     }
 
     /// Like [`EntryReader::header`], but also verifies the CRC of the complete entry. An intact entry of an unknown kind is reported as [`Fault::Newer`].
-    pub(in crate::log) fn entry(&mut self, point: Point) -> io::Result<Result<(BatchHeader, Point), Fault>> {
+    pub(in crate::log) fn entry(&mut self, point: SegmentPoint) -> io::Result<Result<(BatchHeader, SegmentPoint), EntryFault>> {
         let (header, next) = match self.header(point)? {
             Ok(found) => found,
-            Err(Fault::Header) => return Ok(Err(self.newer(point)?.unwrap_or(Fault::Header))),
+            Err(EntryFault::Header) => return Ok(Err(self.newer(point)?.unwrap_or(EntryFault::Header))),
             Err(fault) => return Ok(Err(fault)),
         };
         let intact = is_intact(self.bytes(point.pos, header.size_bytes())?);
-        Ok(if intact { Ok((header, next)) } else { Err(Fault::Crc) })
+        Ok(if intact { Ok((header, next)) } else { Err(EntryFault::Crc) })
     }
 
     /// Returns [`Fault::Newer`] if the entry at `point` is intact and was written by a newer version.
-    fn newer(&mut self, point: Point) -> io::Result<Option<Fault>> {
+    fn newer(&mut self, point: SegmentPoint) -> io::Result<Option<EntryFault>> {
         let header = BatchHeader::parse(self.bytes(point.pos, HEADER_BYTES)?).ok();
         let fits = |it: &BatchHeader| it.base_offset == point.offset.0 && size_of(it) <= self.end - point.pos;
         let Some(header) = header.filter(|it| may_be_newer(it) && fits(it)) else { return Ok(None) };
         let intact = is_intact(self.bytes(point.pos, header.size_bytes())?);
-        Ok(intact.then_some(Fault::Newer(header.attributes)))
+        Ok(intact.then_some(EntryFault::Newer(header.attributes)))
     }
 
     /// Returns up to `len` bytes at `pos`. The result is shorter if the file or the readable range ends first.

@@ -6,12 +6,12 @@ use std::io;
 
 use crate::ids::{Offset, RaftIndex, Term};
 use crate::log::disk::DiskFile;
-use crate::log::entry::{MIN_ENTRY_BYTES, Point, term_of};
+use crate::log::entry::{MIN_ENTRY_BYTES, SegmentPoint, term_of};
 use crate::log::segment::entry_reader::EntryReader;
 use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// Returns the first boundary after `from` from which intact entries lead exactly to the known boundary `to`, or `to` itself if there is none. Those entries must not outnumber the original entries, and must have a term of at least `floor`.
-pub(in crate::log) fn resync(file: &dyn DiskFile, from: Point, to: Point, floor: Term) -> io::Result<Point> {
+pub(in crate::log) fn resync(file: &dyn DiskFile, from: SegmentPoint, to: SegmentPoint, floor: Term) -> io::Result<SegmentPoint> {
     let count = to.index.0 - from.index.0;
     let mut walker = EntryReader::entries(file, to.pos);
     let mut chain = EntryReader::entries(file, to.pos);
@@ -21,10 +21,10 @@ pub(in crate::log) fn resync(file: &dyn DiskFile, from: Point, to: Point, floor:
         let header = BatchHeader::parse(walker.bytes(pos, HEADER_BYTES)?).ok();
         let candidate = header.filter(|header| (from.offset.0..=to.offset.0).contains(&header.base_offset));
         if let Some(header) = candidate {
-            let at = Point { pos, index: RaftIndex(0), offset: Offset(header.base_offset) };
+            let at = SegmentPoint { pos, index: RaftIndex(0), offset: Offset(header.base_offset) };
             match leads_to(&mut chain, at, to, floor)? {
                 Ok(entries) if entries < count && pos - from.pos >= (count - entries) * MIN_ENTRY_BYTES => {
-                    return Ok(Point { index: RaftIndex(to.index.0 - entries), ..at });
+                    return Ok(SegmentPoint { index: RaftIndex(to.index.0 - entries), ..at });
                 }
                 Ok(_) => {}
                 // No chain that starts before the stop position can get past it, so skip ahead.
@@ -37,7 +37,7 @@ pub(in crate::log) fn resync(file: &dyn DiskFile, from: Point, to: Point, floor:
 }
 
 /// Follows intact entries from `at`. Returns their count if they lead exactly to `to`, and otherwise the position at which the chain stops.
-fn leads_to(walker: &mut EntryReader<'_>, at: Point, to: Point, floor: Term) -> io::Result<Result<u64, u64>> {
+fn leads_to(walker: &mut EntryReader<'_>, at: SegmentPoint, to: SegmentPoint, floor: Term) -> io::Result<Result<u64, u64>> {
     let (mut at, mut term) = (at, floor);
     while at.pos < to.pos {
         match walker.entry(at)? {

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
 
 use super::frame::{BLOCK_BYTES, HEADERS_BYTES, encode_headers};
-use crate::log::append::room_for_batches;
+use crate::log::append::space_for_batches;
 use crate::log::disk::{Disk, DiskFile, Open};
 
 /// The names of the WAL files, in the root of the data directory.
@@ -83,14 +83,14 @@ impl WalFile {
     }
 
     /// Extends the file for a frame if necessary, and returns whether the frame fits. The file never grows past `limit` or into the disk space that is off limits to record batches.
-    pub(super) fn make_room(&mut self, disk: &dyn Disk, frame_bytes: usize, limit: u64) -> io::Result<bool> {
+    pub(super) fn ensure_space(&mut self, disk: &dyn Disk, frame_bytes: usize, limit: u64) -> io::Result<bool> {
         let end = self.end + frame_bytes as u64;
         if end > limit || end <= self.filled {
             return Ok(end <= limit);
         }
 
         let to = end.next_multiple_of(STEP_BYTES).min(limit.next_multiple_of(BLOCK_BYTES as u64));
-        if room_for_batches(disk.space()?) < to - self.filled {
+        if space_for_batches(disk.space()?) < to - self.filled {
             return Ok(false);
         }
         match self.file.allocate(self.filled, to - self.filled) {

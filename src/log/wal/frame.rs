@@ -24,7 +24,7 @@ const HEAD_BYTES: usize = 40;
 
 /// The location of a WAL record's bytes in a partition's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct RecordLocation {
     pub(super) partition: PartitionId,
     pub(super) end: FlushedPoint,
     len: u32,
@@ -33,23 +33,23 @@ pub(super) struct Place {
 
 /// A frame header. It describes its own frame and the previous frame, which was durable before this one was written.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct FrameHeader {
     pub(super) epoch: u64,
     /// The frame's sequence number, starting at 1 in each run of the process.
     pub(super) number: u64,
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<RecordLocation>,
     pub(super) previous_epoch: u64,
-    pub(super) previous_places: Vec<Place>,
+    pub(super) previous_places: Vec<RecordLocation>,
 }
 
 /// A frame read from a WAL file.
 pub(super) struct Frame {
-    pub(super) head: Head,
+    pub(super) head: FrameHeader,
     /// The records whose bytes match their CRC.
-    pub(super) records: Vec<(Place, Bytes)>,
+    pub(super) records: Vec<(RecordLocation, Bytes)>,
 }
 
-impl Place {
+impl RecordLocation {
     pub(super) fn new(partition: PartitionId, end: FlushedPoint, bytes: &[u8]) -> Self {
         Self { partition, end, len: u32::try_from(bytes.len()).expect("a record is small"), crc: crc32c(&[bytes]) }
     }
@@ -81,9 +81,9 @@ impl Place {
     }
 }
 
-impl Head {
+impl FrameHeader {
     /// Returns the header of the next frame, assuming that it goes to the same file.
-    pub(super) fn next(&self, places: Vec<Place>) -> Self {
+    pub(super) fn next(&self, places: Vec<RecordLocation>) -> Self {
         let (epoch, number) = (self.epoch, self.number + 1);
         Self { epoch, number, places, previous_epoch: epoch, previous_places: self.places.clone() }
     }
@@ -105,9 +105,9 @@ impl Head {
         put_count(&mut out, self.bytes() - 8);
         out.put_u64(self.epoch);
         out.put_u64(self.number);
-        Place::encode_all(&self.places, &mut out);
+        RecordLocation::encode_all(&self.places, &mut out);
         out.put_u64(self.previous_epoch);
-        Place::encode_all(&self.previous_places, &mut out);
+        RecordLocation::encode_all(&self.previous_places, &mut out);
         let crc = crc32c(&[&out[8..]]);
         out[..4].copy_from_slice(&crc.to_be_bytes());
         records.for_each(|bytes| out.put_slice(bytes));
@@ -126,9 +126,9 @@ impl Frame {
         if !counts(epoch) || crc32c(&[&head]) != crc {
             return Err(Malformed);
         }
-        let (number, places) = (from.u64()?, Place::decode_all(&mut from)?);
+        let (number, places) = (from.u64()?, RecordLocation::decode_all(&mut from)?);
         let head =
-            Head { epoch, number, places, previous_epoch: from.u64()?, previous_places: Place::decode_all(&mut from)? };
+            FrameHeader { epoch, number, places, previous_epoch: from.u64()?, previous_places: RecordLocation::decode_all(&mut from)? };
 
         let (mut records, mut at) = (Vec::new(), head.bytes());
         for place in &head.places {

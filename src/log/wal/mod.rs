@@ -18,5 +18,5 @@ mod tests;
 mod writer;
 
 pub use file::FILES;
-pub use recovery::{Replayed, replay};
+pub use recovery::{WalReplayReport, replay};
 pub use writer::{FILE_BYTES, Wal};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::file::FILES;
-use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES, Place, decode_headers};
+use super::frame::{BLOCK_BYTES, Frame, HEADERS_BYTES, RecordLocation, decode_headers};
 use super::writer::FILE_BYTES;
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::PartitionId;
@@ -22,7 +22,7 @@ use crate::protocol::batch::{BatchHeader, HEADER_BYTES};
 
 /// The outcome of a WAL replay.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Replayed {
+pub struct WalReplayReport {
     /// The number of bytes written back to segments.
     pub bytes: u64,
     /// Messages for the operator about WAL data that was durable but could not be replayed.
@@ -31,7 +31,7 @@ pub struct Replayed {
 
 /// The WAL's records for one segment.
 #[derive(Default)]
-struct Found {
+struct SegmentRecords {
     /// The records, keyed by their position in the segment.
     records: BTreeMap<u64, Bytes>,
     /// The position up to which the segment was durable, including records that are now unreadable.
@@ -42,8 +42,8 @@ struct Found {
 ///
 /// # Errors
 /// If a disk operation fails. The error includes the file name, and the replay can be retried.
-pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Replayed> {
-    let mut replayed = Replayed::default();
+pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<WalReplayReport> {
+    let mut replayed = WalReplayReport::default();
     let (mut frames, mut epochs) = (Vec::new(), Vec::new());
     for name in FILES {
         let bytes = read(disk, name).map_err(in_file(name))?;
@@ -70,14 +70,14 @@ pub fn replay(disk: &dyn Disk, journal: &Journal, flaws: Flaws) -> io::Result<Re
         if last_whole + 1 != head.number && epochs.contains(&head.previous_epoch) {
             replayed.damage.push(format!("the frame before byte {at} of {name} is corrupt"));
             for place in &head.previous_places {
-                note(&mut segments, place);
+                record_durable(&mut segments, place);
             }
         }
         if frame.is_whole() {
             last_whole = head.number;
         }
         for (place, bytes) in &frame.records {
-            note(&mut segments, place).records.insert(place.start(), bytes.clone());
+            record_durable(&mut segments, place).records.insert(place.start(), bytes.clone());
         }
     }
 
@@ -115,7 +115,7 @@ fn read(disk: &dyn Disk, name: &str) -> io::Result<Bytes> {
 }
 
 /// Records that a segment was durable up to the end of a record. Must be called in frame order.
-fn note<'a>(segments: &'a mut BTreeMap<(PartitionId, SegmentName), Found>, place: &Place) -> &'a mut Found {
+fn record_durable<'a>(segments: &'a mut BTreeMap<(PartitionId, SegmentName), SegmentRecords>, place: &RecordLocation) -> &'a mut SegmentRecords {
     let found = segments.entry((place.partition, place.end.place.segment)).or_default();
     found.durable = Some(place.end);
     found
@@ -133,7 +133,7 @@ fn segment_path(disk: &dyn Disk, partition: PartitionId, name: SegmentName, flaw
 }
 
 /// Writes a segment's records back and syncs the file. Returns `false` if the file contains different entries, or no longer exists because it was truncated or deleted.
-fn write_back(disk: &dyn Disk, path: &str, found: &Found, replayed: &mut Replayed) -> io::Result<bool> {
+fn write_back(disk: &dyn Disk, path: &str, found: &SegmentRecords, replayed: &mut WalReplayReport) -> io::Result<bool> {
     let Some(file) = open(disk, path)? else { return Ok(false) };
     let records: Vec<(u64, &Bytes)> = found.records.iter().map(|(at, bytes)| (*at, bytes)).collect();
     let mut reader = EntryReader::headers(file.as_ref(), file.len()?);

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{FILES, Replayed, Wal, replay};
+use super::{FILES, WalReplayReport, Wal, replay};
 use crate::flaws::Flaws;
 use crate::ids::{LogId, PartitionId, PartitionIndex, RaftIndex};
 use crate::log::disk::mem_disk::MemDisk;
 use crate::log::disk::{Disk, Open};
-use crate::log::entry::Body;
+use crate::log::entry::EntryBody;
 use crate::log::journal::Journal;
 use crate::log::name::{directory, parents};
 use crate::log::test_kit::{PARTITION, batch, entry};
-use crate::log::{FlushPlan, Log, LogConfig, OpenAfter, Recovered};
+use crate::log::{FlushPlan, Log, LogConfig, PreviousShutdown, LogRecoveryReport};
 
 pub(super) type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -66,7 +66,7 @@ impl Expected {
             stored.extend(log.read_entries(RaftIndex(stored.len() as u64)..RaftIndex(held as u64), u64::MAX)?);
         }
         for (stored, (entry, given)) in stored.iter().zip(&self.entries) {
-            let is_same = matches!(&stored.body, Body::Records(it) if it[STAMP_BYTES..] == given[STAMP_BYTES..]);
+            let is_same = matches!(&stored.body, EntryBody::Records(it) if it[STAMP_BYTES..] == given[STAMP_BYTES..]);
             if stored.id != *entry || !is_same {
                 return Err(format!("{id} has a different entry in place of {entry}").into());
             }
@@ -95,8 +95,8 @@ pub(super) struct Process {
     journal: Arc<Journal>,
     pub(super) wal: Wal,
     pub(super) logs: Vec<Log>,
-    pub(super) replayed: Replayed,
-    pub(super) recovered: Vec<Recovered>,
+    pub(super) replayed: WalReplayReport,
+    pub(super) recovered: Vec<LogRecoveryReport>,
     flushes: Vec<(usize, FlushPlan)>,
     /// The number of frames that the WAL accepted, and the number that it had no space for.
     pub(super) frames: (u32, u32),
@@ -129,7 +129,7 @@ impl Process {
     /// Starts a process in the same order as a broker: replays the WAL, opens it empty, then opens the logs.
     pub(super) fn start(disk: &MemDisk, model: &mut Model) -> Outcome<Self> {
         let journal = Journal::open(Arc::new(disk.clone()))?;
-        let replayed = if model.uses_wal { replay(disk, &journal, model.flaws)? } else { Replayed::default() };
+        let replayed = if model.uses_wal { replay(disk, &journal, model.flaws)? } else { WalReplayReport::default() };
         (model.uses_wal, model.starts) = (false, model.starts + 1);
         let wal = Wal::open(Arc::new(disk.clone()), TINY_FILE_BYTES, model.starts << 32, model.flaws)?;
         model.uses_wal = true;
@@ -154,7 +154,7 @@ impl Process {
         Ok(this)
     }
 
-    fn open(&self, log: usize, model: &mut Model) -> Outcome<(Log, Recovered)> {
+    fn open(&self, log: usize, model: &mut Model) -> Outcome<(Log, LogRecoveryReport)> {
         let id = partition(log);
         if model.logs[log].is_removed {
             self.journal.remove_group(id, Box::new(drop));
@@ -167,7 +167,7 @@ impl Process {
             model.logs[log] = Expected::default();
         }
         let (disk, journal) = (Arc::new(self.disk.clone()), Arc::clone(&self.journal));
-        let (log, recovered) = Log::open(disk, journal, id, LogConfig::default(), OpenAfter { clean: false })?;
+        let (log, recovered) = Log::open(disk, journal, id, LogConfig::default(), PreviousShutdown { clean: false })?;
         log.allow_small_flushes(true, model.flaws);
         Ok((log, recovered))
     }
@@ -231,7 +231,7 @@ impl Process {
     fn append(&self, log: usize, bytes: usize, model: &mut Model) -> Outcome {
         model.batches += 1;
         let (batch, entries) = (batch(model.batches as u64, 1, bytes), &mut model.logs[log].entries);
-        let new = entry(1 + model.truncations, entries.len() as u64, Body::Records(batch.clone()));
+        let new = entry(1 + model.truncations, entries.len() as u64, EntryBody::Records(batch.clone()));
         entries.push((new.id, batch));
         self.logs[log].append(&[new])?;
         Ok(())
@@ -257,9 +257,9 @@ impl Process {
 
     /// Simulates a power failure and returns a disk that contains only the synced data.
     pub(super) fn lose_unsynced(&self) -> MemDisk {
-        self.disk.set_merciless(true);
+        self.disk.set_lose_all_unsynced(true);
         let next = self.disk.after_power_cut();
-        next.set_merciless(false);
+        next.set_lose_all_unsynced(false);
         next
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::file::WalFile;
-use super::frame::{Head, Place};
+use super::frame::{FrameHeader, RecordLocation};
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::PartitionId;
 use crate::log::disk::Disk;
@@ -46,7 +46,7 @@ struct Files {
     active: WalFile,
     /// The inactive file, which is either empty or full. `None` while it is being recycled.
     other: Option<WalFile>,
-    last: Head,
+    last: FrameHeader,
 }
 
 impl Wal {
@@ -63,7 +63,7 @@ impl Wal {
             disk,
             flaws,
             recycling: Mutex::default(),
-            files: Mutex::new(Files { active, other, last: Head::default() }),
+            files: Mutex::new(Files { active, other, last: FrameHeader::default() }),
             segments: Mutex::default(),
             has_full_file: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
@@ -86,11 +86,11 @@ impl Wal {
     /// If a flush is not [small](FlushPlan::is_small).
     pub fn write(&self, plans: &mut [&mut FlushPlan]) -> io::Result<bool> {
         let copies = || plans.iter().map(|plan| plan.copy.as_ref().expect("only small flushes go to the WAL"));
-        let places = plans.iter().zip(copies()).map(|(plan, (_, bytes))| Place::new(plan.partition, plan.mark, bytes));
+        let places = plans.iter().zip(copies()).map(|(plan, (_, bytes))| RecordLocation::new(plan.partition, plan.mark, bytes));
         let mut files = self.files.lock();
         let mut head = files.last.next(places.collect());
         let is_closed = self.has_ended.load(Ordering::Acquire) || self.is_paused.load(Ordering::Acquire);
-        if is_closed || !self.make_room(&mut files, head.frame_bytes())? {
+        if is_closed || !self.ensure_space(&mut files, head.frame_bytes())? {
             return Ok(false);
         }
 
@@ -113,8 +113,8 @@ impl Wal {
         Ok(true)
     }
 
-    fn make_room(&self, files: &mut Files, bytes: usize) -> io::Result<bool> {
-        let fits = |file: &mut WalFile| file.make_room(self.disk.as_ref(), bytes, self.file_bytes);
+    fn ensure_space(&self, files: &mut Files, bytes: usize) -> io::Result<bool> {
+        let fits = |file: &mut WalFile| file.ensure_space(self.disk.as_ref(), bytes, self.file_bytes);
         Ok(fits(&mut files.active)? || (self.switch(files) && fits(&mut files.active)?))
     }
 

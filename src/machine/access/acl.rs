@@ -140,7 +140,7 @@ impl Acl {
 
     /// Returns whether the ACL's resource pattern matches the resource name `name`.
     #[must_use]
-    pub fn is_about(&self, name: &str) -> bool {
+    pub fn matches_resource(&self, name: &str) -> bool {
         match self.pattern {
             Pattern::Literal => self.name == name || self.name == WILDCARD,
             Pattern::Prefixed => name.starts_with(&self.name),
@@ -192,20 +192,20 @@ impl AclFilter {
     /// Returns whether `acl` matches this filter.
     #[must_use]
     pub fn matches(&self, acl: &Acl) -> bool {
-        fn fits<T: PartialEq>(wanted: Option<&T>, value: &T) -> bool {
+        fn field_matches<T: PartialEq>(wanted: Option<&T>, value: &T) -> bool {
             wanted.is_none_or(|wanted| wanted == value)
         }
 
         let has_name = match self.pattern {
-            PatternFilter::Any => fits(self.name.as_ref(), &acl.name),
-            PatternFilter::Match => self.name.as_ref().is_none_or(|name| acl.is_about(name)),
-            PatternFilter::Only(pattern) => pattern == acl.pattern && fits(self.name.as_ref(), &acl.name),
+            PatternFilter::Any => field_matches(self.name.as_ref(), &acl.name),
+            PatternFilter::Match => self.name.as_ref().is_none_or(|name| acl.matches_resource(name)),
+            PatternFilter::Only(pattern) => pattern == acl.pattern && field_matches(self.name.as_ref(), &acl.name),
         };
         has_name
-            && fits(self.resource_type.as_ref(), &acl.resource_type)
-            && fits(self.principal.as_ref(), &acl.principal)
-            && fits(self.host.as_ref(), &acl.host)
-            && fits(self.operation.as_ref(), &acl.operation)
-            && fits(self.permission.as_ref(), &acl.permission)
+            && field_matches(self.resource_type.as_ref(), &acl.resource_type)
+            && field_matches(self.principal.as_ref(), &acl.principal)
+            && field_matches(self.host.as_ref(), &acl.host)
+            && field_matches(self.operation.as_ref(), &acl.operation)
+            && field_matches(self.permission.as_ref(), &acl.permission)
     }
 }

@@ -88,9 +88,9 @@ impl Acls {
 
     /// Returns the ACL that decides an authorization check: a matching deny ACL if there is one, otherwise a matching allow ACL. `None` means that access is denied.
     #[must_use]
-    pub fn deciding(&self, client: Client<'_>, operation: Operation, kind: ResourceType, name: &str) -> Option<&Acl> {
+    pub fn deciding_acl(&self, client: Client<'_>, operation: Operation, kind: ResourceType, name: &str) -> Option<&Acl> {
         let mut allowing = None;
-        for by_kind in self.of(client) {
+        for by_kind in self.rules_for_client(client) {
             let literal = by_kind.get(&(kind, Pattern::Literal));
             let literal = literal.into_iter().flat_map(|by_name| [by_name.get(name), by_name.get(WILDCARD)]).flatten();
             let prefixed = by_kind.get(&(kind, Pattern::Prefixed)).into_iter().flat_map(|it| prefixes_of(it, name));
@@ -109,14 +109,14 @@ impl Acls {
     /// Returns whether the client may perform `operation` on the named resource.
     #[must_use]
     pub fn allows(&self, client: Client<'_>, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        self.deciding(client, operation, kind, name).is_some_and(|acl| acl.permission == Permission::Allow)
+        self.deciding_acl(client, operation, kind, name).is_some_and(|acl| acl.permission == Permission::Allow)
     }
 
     /// Returns whether the client may perform `operation` on at least one resource of type `kind`, whether or not that resource exists.
     #[must_use]
     pub fn allows_some(&self, client: Client<'_>, operation: Operation, kind: ResourceType) -> bool {
         let patterns = (kind, Pattern::Literal)..=(kind, Pattern::Prefixed);
-        let by_name = self.of(client).flat_map(|by_kind| by_kind.range(patterns.clone()));
+        let by_name = self.rules_for_client(client).flat_map(|by_kind| by_kind.range(patterns.clone()));
         by_name.flat_map(|(&(_, pattern), by_name)| by_name.keys().map(move |name| (pattern, name))).any(|found| {
             match found {
                 // Test a longer name, because a prefix still grants access when the name equal to the prefix is denied.
@@ -126,7 +126,7 @@ impl Acls {
         })
     }
 
-    fn of<'a>(&'a self, client: Client<'_>) -> impl Iterator<Item = &'a ByKind> + use<'a> {
+    fn rules_for_client<'a>(&'a self, client: Client<'_>) -> impl Iterator<Item = &'a ByKind> + use<'a> {
         [self.by_principal.get(client.principal), self.by_principal.get(EVERY_USER)].into_iter().flatten()
     }
 }

@@ -9,8 +9,8 @@ mod users;
 
 pub use acl::{Acl, AclFilter, CLUSTER_NAME, Operation, Pattern, PatternFilter, Permission, ResourceType};
 pub use acls::{Acls, Client};
-pub use quotas::{Entity, EntityType, Limit, Quota, Quotas, Rate};
-pub use state::{Access, AdvertisedListener, Change};
+pub use quotas::{Entity, EntityType, EffectiveQuota, Quota, Quotas, Rate};
+pub use state::{Access, AdvertisedListener, AccessChange};
 pub use users::{Credential, ScramHash, Users};
 
 /// The maximum length of a user name, resource name or client ID, in bytes.

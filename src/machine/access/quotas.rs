@@ -48,7 +48,7 @@ impl Rate {
 
 /// The quota that applies to a client, and the scope within which clients share that quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limit {
+pub struct EffectiveQuota {
     /// The permitted rate.
     pub rate: Rate,
     /// Whether usage is tracked separately for each user.
@@ -64,13 +64,13 @@ pub struct Quotas(pub BTreeMap<Entity, BTreeMap<Quota, Rate>>);
 impl Quotas {
     /// Returns the most specific quota for a client, using Kafka's precedence: user quotas, then default user quotas, then client ID quotas.
     #[must_use]
-    pub fn of_client(&self, quota: Quota, user: &str, client_id: &str) -> Option<Limit> {
+    pub fn of_client(&self, quota: Quota, user: &str, client_id: &str) -> Option<EffectiveQuota> {
         let choices = |kind, name: &str| [Some((kind, Some(name.to_owned()))), Some((kind, None)), None];
         choices(EntityType::User, user).into_iter().find_map(|user| {
             choices(EntityType::ClientId, client_id).into_iter().find_map(|client_id| {
                 let (is_per_user, is_per_client_id) = (user.is_some(), client_id.is_some());
                 let rate = self.get(&user.clone().into_iter().chain(client_id).collect(), quota)?;
-                Some(Limit { rate, is_per_user, is_per_client_id })
+                Some(EffectiveQuota { rate, is_per_user, is_per_client_id })
             })
         })
     }

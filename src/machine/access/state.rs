@@ -30,7 +30,7 @@ pub struct AdvertisedListener {
 
 /// A change to the security state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum AccessChange {
     /// ACL enforcement was enabled or disabled.
     Enforced(bool),
     /// An ACL was added.
@@ -62,28 +62,28 @@ pub struct Access {
 
 impl Access {
     /// Applies one change to the state.
-    pub fn apply(&mut self, change: Change) {
+    pub fn apply(&mut self, change: AccessChange) {
         match change {
-            Change::Enforced(is_enforced) => self.is_enforced = is_enforced,
-            Change::AclAdded(acl) => _ = self.acls.insert(acl),
-            Change::AclRemoved(acl) => _ = self.acls.remove(&acl),
-            Change::Credential(user, hash, credential) => set(&mut self.users, user, hash, credential),
-            Change::Quota(entity, quota, rate) => set(&mut self.quotas.0, entity, quota, rate),
-            Change::Listeners(broker, listeners) if listeners.is_empty() => _ = self.listeners.remove(&broker),
-            Change::Listeners(broker, listeners) => _ = self.listeners.insert(broker, listeners),
+            AccessChange::Enforced(is_enforced) => self.is_enforced = is_enforced,
+            AccessChange::AclAdded(acl) => _ = self.acls.insert(acl),
+            AccessChange::AclRemoved(acl) => _ = self.acls.remove(&acl),
+            AccessChange::Credential(user, hash, credential) => set(&mut self.users, user, hash, credential),
+            AccessChange::Quota(entity, quota, rate) => set(&mut self.quotas.0, entity, quota, rate),
+            AccessChange::Listeners(broker, listeners) if listeners.is_empty() => _ = self.listeners.remove(&broker),
+            AccessChange::Listeners(broker, listeners) => _ = self.listeners.insert(broker, listeners),
         }
     }
 
     pub(in crate::machine) fn write(&self, out: &mut Writer) {
-        let mut changes = vec![Change::Enforced(self.is_enforced)];
-        changes.extend(self.acls.iter().cloned().map(Change::AclAdded));
+        let mut changes = vec![AccessChange::Enforced(self.is_enforced)];
+        changes.extend(self.acls.iter().cloned().map(AccessChange::AclAdded));
         for (user, all) in &self.users {
-            changes.extend(all.iter().map(|(hash, it)| Change::Credential(user.clone(), *hash, Some(it.clone()))));
+            changes.extend(all.iter().map(|(hash, it)| AccessChange::Credential(user.clone(), *hash, Some(it.clone()))));
         }
         for (entity, all) in &self.quotas.0 {
-            changes.extend(all.iter().map(|(quota, rate)| Change::Quota(entity.clone(), *quota, Some(*rate))));
+            changes.extend(all.iter().map(|(quota, rate)| AccessChange::Quota(entity.clone(), *quota, Some(*rate))));
         }
-        changes.extend(self.listeners.iter().map(|(broker, all)| Change::Listeners(*broker, all.clone())));
+        changes.extend(self.listeners.iter().map(|(broker, all)| AccessChange::Listeners(*broker, all.clone())));
 
         out.count(changes.len());
         changes.iter().for_each(|change| change.write(out));
@@ -92,7 +92,7 @@ impl Access {
     pub(in crate::machine) fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         let mut state = Self::default();
         for _ in 0..from.count(2, "users, ACLs and quotas")? {
-            state.apply(Change::read(from)?);
+            state.apply(AccessChange::read(from)?);
         }
         Ok(state)
     }
@@ -110,7 +110,7 @@ fn set<A: Ord, B: Ord, T>(all: &mut BTreeMap<A, BTreeMap<B, T>>, outer: A, inner
     }
 }
 
-impl Change {
+impl AccessChange {
     pub(in crate::machine) fn write(&self, out: &mut Writer) {
         match self {
             Self::Enforced(is_enforced) => out.raw(&[ENFORCED, u8::from(*is_enforced)]),
@@ -184,7 +184,7 @@ impl Change {
 }
 
 /// Formats the change for the audit log.
-impl fmt::Display for Change {
+impl fmt::Display for AccessChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Enforced(true) => f.write_str("ACLs are enforced"),

@@ -75,7 +75,7 @@ proptest! {
     #[test]
     fn the_index_decides_as_a_look_at_every_acl(all in prop::collection::vec(any_acl(), 0..12), name in "[abäö]{0,5}") {
         let mut acls = set(all.clone());
-        let has = |permission| all.iter().any(|acl| acl.permission == permission && acl.is_about(&name));
+        let has = |permission| all.iter().any(|acl| acl.permission == permission && acl.matches_resource(&name));
         prop_assert_eq!(acls.allows(ann("::1"), Read, ResourceType::Topic, &name), has(Allow) && !has(Deny));
         all.iter().for_each(|acl| _ = acls.remove(acl));
         prop_assert_eq!(acls, Acls::default());
@@ -101,8 +101,8 @@ fn the_most_specific_quota_applies_in_kafka_s_order() {
     for (number, (user, client)) in (1..).zip(order.into_iter().rev()) {
         let entity = user.into_iter().chain(client).map(|(kind, name)| (kind, name.map(str::to_owned))).collect();
         let rate = Rate::new(f64::from(number)).unwrap();
-        access.apply(Change::Quota(entity, Quota::ProducedBytes, Some(rate)));
-        let limit = Limit { rate, is_per_user: user.is_some(), is_per_client_id: client.is_some() };
+        access.apply(AccessChange::Quota(entity, Quota::ProducedBytes, Some(rate)));
+        let limit = EffectiveQuota { rate, is_per_user: user.is_some(), is_per_client_id: client.is_some() };
         assert_eq!(access.quotas.of_client(Quota::ProducedBytes, "ann", "app"), Some(limit));
     }
     assert_eq!(access.quotas.of_client(Quota::FetchedBytes, "ann", "app"), None);
@@ -114,11 +114,11 @@ fn the_bytes_of_the_state_do_not_change_and_cut_ones_are_refused() {
     let listener = AdvertisedListener { name: "SSL".to_owned(), host: "h".to_owned(), port: 40_000 };
     let mut access = Access::default();
     for change in [
-        Change::Enforced(true),
-        Change::AclAdded(acl(Allow, Read, Prefixed, "a")),
-        Change::Credential("u".to_owned(), ScramHash::Sha512, Some(credential)),
-        Change::Quota(Entity::from([(EntityType::User, None)]), Quota::FetchedBytes, Rate::new(2.0)),
-        Change::Listeners(BrokerId(3), vec![listener]),
+        AccessChange::Enforced(true),
+        AccessChange::AclAdded(acl(Allow, Read, Prefixed, "a")),
+        AccessChange::Credential("u".to_owned(), ScramHash::Sha512, Some(credential)),
+        AccessChange::Quota(Entity::from([(EntityType::User, None)]), Quota::FetchedBytes, Rate::new(2.0)),
+        AccessChange::Listeners(BrokerId(3), vec![listener]),
     ] {
         access.apply(change);
     }

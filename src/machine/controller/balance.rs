@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::names::is_internal;
 use super::record::Record;
-use super::state::Controller;
+use super::state::ClusterMetadata;
 use crate::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, ReplicaId};
 
 /// The maximum number of concurrent reassignments that the balancer allows.
-pub const MOVES_AT_ONCE: usize = 8;
+pub const CONCURRENT_REASSIGNMENTS_MAX: usize = 8;
 /// Rebalancing starts when the replica counts of two brokers differ by at least this much.
 const IMBALANCE_TO_START: usize = 3;
 /// Once started, rebalancing continues while the replica counts of two brokers differ by at least this much.
@@ -26,8 +26,8 @@ pub struct Availability {
 }
 
 /// Tracks each broker's replica count and preferred leader count while reassignments are planned.
-struct Loads<'a> {
-    controller: &'a Controller,
+struct BrokerLoads<'a> {
+    controller: &'a ClusterMetadata,
     /// The brokers that may receive replicas.
     targets: BTreeSet<BrokerId>,
     held: BTreeMap<BrokerId, usize>,
@@ -36,16 +36,16 @@ struct Loads<'a> {
     records: Vec<Record>,
 }
 
-impl Controller {
+impl ClusterMetadata {
     /// Plans the next reassignments. Replicas are moved off draining brokers and, if `evens_out` is set, off brokers that host more replicas than others.
     #[must_use]
-    pub fn decide_moves(&self, presence: &Availability, evens_out: bool) -> Vec<Record> {
+    pub fn decide_rebalance(&self, presence: &Availability, evens_out: bool) -> Vec<Record> {
         let is_under_way = |id: &PartitionId| {
-            let moving = self.pending_move(*id).filter(|moving| moving.original_replicas.is_some());
+            let moving = self.pending_reassignment(*id).filter(|moving| moving.original_replicas.is_some());
             moving.is_some_and(|moving| moving.adding.iter().all(|replica| !presence.lost.contains(&replica.broker)))
         };
-        let under_way = self.all_moving().filter(|(id, _)| is_under_way(id)).count();
-        let room = MOVES_AT_ONCE.saturating_sub(under_way);
+        let under_way = self.pending_reassignments().filter(|(id, _)| is_under_way(id)).count();
+        let room = CONCURRENT_REASSIGNMENTS_MAX.saturating_sub(under_way);
         let takers: BTreeSet<BrokerId> =
             self.placeable_brokers().filter(|broker| presence.steady.contains(broker)).collect();
         let worth = if under_way == 0 { IMBALANCE_TO_START } else { IMBALANCE_TO_CONTINUE };
@@ -53,7 +53,7 @@ impl Controller {
             return Vec::new();
         }
 
-        let mut loads = Loads::of(self, takers);
+        let mut loads = BrokerLoads::of(self, takers);
         for (id, replicas, is_internal) in self.partitions() {
             if loads.records.len() == room {
                 break;
@@ -82,7 +82,7 @@ impl Controller {
     }
 
     /// Updates the per-broker replica counts: adds `replicas` if `are_new` is set, and subtracts them otherwise.
-    pub(super) fn count_held<'a>(&mut self, replicas: impl IntoIterator<Item = &'a ReplicaId>, are_new: bool) {
+    pub(super) fn update_replica_counts<'a>(&mut self, replicas: impl IntoIterator<Item = &'a ReplicaId>, are_new: bool) {
         for replica in replicas {
             let held = self.held.entry(replica.broker).or_default();
             *held = if are_new { *held + 1 } else { *held - 1 };
@@ -107,8 +107,8 @@ impl Controller {
     }
 }
 
-impl<'a> Loads<'a> {
-    fn of(controller: &'a Controller, takers: BTreeSet<BrokerId>) -> Self {
+impl<'a> BrokerLoads<'a> {
+    fn of(controller: &'a ClusterMetadata, takers: BTreeSet<BrokerId>) -> Self {
         let nothing: BTreeMap<BrokerId, usize> = controller.brokers().map(|(broker, _)| (broker, 0)).collect();
         let (mut held, mut led) = (nothing.clone(), nothing);
         for (_, replicas, _) in controller.partitions() {
@@ -122,7 +122,7 @@ impl<'a> Loads<'a> {
 
     /// Replaces a partition's replicas on draining brokers, including new replicas whose destination broker can no longer accept them.
     fn drain(&mut self, id: PartitionId, replicas: &[ReplicaId], is_internal: bool, presence: &Availability) {
-        let moving = self.controller.pending_move(id);
+        let moving = self.controller.pending_reassignment(id);
         let leaves = |broker: BrokerId| self.controller.is_draining(broker);
         let had = moving.and_then(|moving| moving.original_replicas.as_deref()).unwrap_or_default();
         let is_drain = had.iter().any(|replica| leaves(replica.broker));
@@ -143,9 +143,9 @@ impl<'a> Loads<'a> {
                 wanted.push(*replica);
                 continue;
             }
-            match self.taker(&stays, at == 0) {
+            match self.select_destination(&stays, at == 0) {
                 Some(broker) => {
-                    let taken = self.give(id, replica.broker, broker, at == 0);
+                    let taken = self.move_replica(id, replica.broker, broker, at == 0);
                     stays.push(taken);
                     wanted.push(taken);
                 }
@@ -158,23 +158,23 @@ impl<'a> Loads<'a> {
     }
 
     /// Selects the broker for a new replica alongside the replicas in `beside`. Prefers the rack with the fewest of those replicas, then the least loaded broker.
-    fn taker(&self, beside: &[ReplicaId], leads: bool) -> Option<BrokerId> {
+    fn select_destination(&self, beside: &[ReplicaId], leads: bool) -> Option<BrokerId> {
         let is_free = |broker: &BrokerId| beside.iter().all(|replica| replica.broker != *broker);
         let free = self.targets.iter().copied().filter(is_free);
         free.min_by_key(|broker| {
             let led = if leads { self.led[broker] } else { 0 };
-            (self.neighbours(*broker, beside), self.held[broker], led, *broker)
+            (self.replicas_in_same_rack(*broker, beside), self.held[broker], led, *broker)
         })
     }
 
     /// Returns how many of the replicas in `beside` are on the same rack as `broker`.
-    fn neighbours(&self, broker: BrokerId, beside: &[ReplicaId]) -> usize {
+    fn replicas_in_same_rack(&self, broker: BrokerId, beside: &[ReplicaId]) -> usize {
         let Some(rack) = self.controller.rack(broker) else { return 0 };
         beside.iter().filter(|replica| self.controller.rack(replica.broker) == Some(rack)).count()
     }
 
     /// Accounts for moving a replica from broker `from` to broker `to`. Returns the destination replica, reusing one that `to` still hosts for this partition if possible.
-    fn give(&mut self, id: PartitionId, from: BrokerId, to: BrokerId, leads: bool) -> ReplicaId {
+    fn move_replica(&mut self, id: PartitionId, from: BrokerId, to: BrokerId, leads: bool) -> ReplicaId {
         let pass = |counts: &mut BTreeMap<BrokerId, usize>| {
             counts.entry(from).and_modify(|count| *count -= 1);
             counts.entry(to).and_modify(|count| *count += 1);
@@ -184,7 +184,7 @@ impl<'a> Loads<'a> {
             pass(&mut self.led);
         }
 
-        let present = self.controller.in_group(id).into_iter().find(|replica| replica.broker == to);
+        let present = self.controller.group_replicas(id).into_iter().find(|replica| replica.broker == to);
         present.unwrap_or_else(|| {
             let incarnation = self.next;
             self.next = self.next.next();
@@ -200,21 +200,21 @@ impl<'a> Loads<'a> {
             .controller
             .partitions()
             .map(|(id, replicas, _)| (id, replicas))
-            .filter(|(id, _)| self.controller.pending_move(*id).is_none() && !taken.contains(id))
+            .filter(|(id, _)| self.controller.pending_reassignment(*id).is_none() && !taken.contains(id))
             .collect();
 
         while self.records.len() < room {
-            let Some((chosen, at, to)) = self.choose(&still, worth) else { return };
+            let Some((chosen, at, to)) = self.select_replica_to_move(&still, worth) else { return };
             let (id, replicas) = still.swap_remove(chosen);
             let mut wanted = replicas.clone();
-            wanted[at] = self.give(id, replicas[at].broker, to, at == 0);
+            wanted[at] = self.move_replica(id, replicas[at].broker, to, at == 0);
             self.records.push(Record::ReplicasChanged { partition: id, replicas: wanted });
             worth = IMBALANCE_TO_CONTINUE;
         }
     }
 
     /// Selects the next replica to move. Returns the index into `partitions`, the index into that partition's replica list, and the destination broker.
-    fn choose(&self, partitions: &[(PartitionId, &Vec<ReplicaId>)], worth: usize) -> Option<(usize, usize, BrokerId)> {
+    fn select_replica_to_move(&self, partitions: &[(PartitionId, &Vec<ReplicaId>)], worth: usize) -> Option<(usize, usize, BrokerId)> {
         let mut by_held: Vec<BrokerId> = self.targets.iter().copied().collect();
         by_held.sort_by_key(|broker| (self.held[broker], *broker));
         for to in &by_held {
@@ -244,7 +244,7 @@ impl<'a> Loads<'a> {
                 return None;
             }
             let others: Vec<ReplicaId> = replicas.iter().filter(|replica| replica.broker != from).copied().collect();
-            let (before, after) = (self.neighbours(from, &others), self.neighbours(to, &others));
+            let (before, after) = (self.replicas_in_same_rack(from, &others), self.replicas_in_same_rack(to, &others));
             (after <= before).then_some((after, (at == 0) != wants_lead, nth, at))
         };
         partitions.iter().enumerate().filter_map(fits).min().map(|(_, _, nth, at)| (nth, at))

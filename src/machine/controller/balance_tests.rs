@@ -1,26 +1,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::configs::{Change, DRAIN};
+use super::super::configs::{ConfigOp, DRAIN};
 use super::super::names::OFFSETS_TOPIC;
 use super::super::record::encode_entry;
 use super::super::topics::{NewTopic, TopicDefaults};
-use super::super::{Controller, DirectoryId, Endpoints, Kind, Record, Resource};
+use super::super::{ClusterMetadata, DirectoryId, Endpoints, ErrorKind, Record, Resource};
 use super::*;
 use crate::ids::{LogId, RaftIndex, Term, TopicId};
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 
 const DEFAULTS: TopicDefaults = TopicDefaults { partitions: 2, replication_factor: 1 };
 
 /// A test cluster that applies controller entries sequentially.
 struct Cluster {
-    state: Controller,
+    state: ClusterMetadata,
     index: u64,
 }
 
 impl Cluster {
     fn new(brokers: i32) -> Self {
-        let mut cluster = Self { state: Controller::default(), index: 1 };
-        let founded = cluster.state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
+        let mut cluster = Self { state: ClusterMetadata::default(), index: 1 };
+        let founded = cluster.state.decide_bootstrap("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
         cluster.apply(&founded);
         (1..=brokers).for_each(|broker| cluster.join(broker, ""));
         cluster
@@ -30,8 +30,8 @@ impl Cluster {
         let entry = encode_entry(records);
         self.index += 1;
         let id = LogId { term: Term(1), index: RaftIndex(self.index) };
-        self.state.apply(Committed { id, payload: Payload::Command(&entry) }).unwrap();
-        assert_eq!(Controller::restore(&self.state.snapshot()).as_ref(), Ok(&self.state));
+        self.state.apply(CommittedEntry { id, payload: Payload::Command(&entry) }).unwrap();
+        assert_eq!(ClusterMetadata::restore(&self.state.snapshot()).as_ref(), Ok(&self.state));
     }
 
     fn join(&mut self, broker: i32, rack: &str) {
@@ -47,8 +47,8 @@ impl Cluster {
         self.apply(&[created.record]);
     }
 
-    fn drain(&mut self, broker: i32, on: bool) -> Result<(), super::super::Refusal> {
-        let change = (DRAIN.to_owned(), Change::Set(Some(on.to_string())));
+    fn drain(&mut self, broker: i32, on: bool) -> Result<(), super::super::ControllerError> {
+        let change = (DRAIN.to_owned(), ConfigOp::Set(Some(on.to_string())));
         let records = self.state.decide_alter_configs(Resource::Broker(BrokerId(broker)), &[change])?;
         self.apply(&records);
         Ok(())
@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     fn settle(&mut self) {
-        let moving: Vec<_> = self.state.all_moving().map(|(id, moving)| (id, moving.since)).collect();
+        let moving: Vec<_> = self.state.pending_reassignments().map(|(id, moving)| (id, moving.since)).collect();
         for (id, since) in moving {
             let replicas = self.state.replicas(id).unwrap().iter().copied().collect();
             let settled = self.state.decide_settled(id, &replicas, since);
@@ -72,15 +72,15 @@ impl Cluster {
     fn run(&mut self, presence: &Availability, evens_out: bool) -> usize {
         let mut moves = 0;
         loop {
-            let records = self.state.decide_moves(presence, evens_out);
+            let records = self.state.decide_rebalance(presence, evens_out);
             if records.is_empty() {
                 return moves;
             }
-            assert!(records.len() <= MOVES_AT_ONCE);
+            assert!(records.len() <= CONCURRENT_REASSIGNMENTS_MAX);
             moves += records.len();
             assert!(moves < 10_000, "rebalancing does not terminate");
             self.apply(&records);
-            assert_eq!(self.state.all_moving().count(), records.len(), "every reassignment is in progress");
+            assert_eq!(self.state.pending_reassignments().count(), records.len(), "every reassignment is in progress");
             self.settle();
         }
     }
@@ -105,7 +105,7 @@ fn a_new_broker_takes_its_share_of_replicas_and_of_leaders() {
     cluster.join(4, "");
     assert_eq!(cluster.run(&before, true), 0, "the new broker has not been online long enough");
     let all = cluster.all();
-    assert_eq!(cluster.state.decide_moves(&all, false).len(), 0, "balancing is disabled");
+    assert_eq!(cluster.state.decide_rebalance(&all, false).len(), 0, "balancing is disabled");
     assert_eq!(cluster.run(&all, true), 45, "only the new broker's share of replicas moves");
     assert_eq!(cluster.held(), [(1, 45), (2, 45), (3, 45), (4, 45)].into());
     assert!(cluster.led().values().all(|led| (12..=18).contains(led)), "{:?}", cluster.led());
@@ -143,7 +143,7 @@ fn a_drained_broker_gives_everything_away_and_gets_nothing_new() {
         ..NewTopic::default()
     };
     let refused = cluster.state.decide_create_topics(&[manual], DEFAULTS, &|_| true).remove(0).unwrap_err();
-    assert_eq!(refused.kind, Kind::InvalidReplicaAssignment);
+    assert_eq!(refused.kind, ErrorKind::InvalidReplicaAssignment);
     cluster.drain(1, false).unwrap();
     let all = cluster.all();
     cluster.run(&all, true);
@@ -158,9 +158,9 @@ fn who_cannot_be_done_without_is_not_drained() {
     cluster.drain(1, false).unwrap();
     cluster.topic("orders", 4, 3);
     let refused = cluster.drain(1, true).unwrap_err();
-    assert_eq!(refused.kind, Kind::Limit);
+    assert_eq!(refused.kind, ErrorKind::Limit);
     assert!(refused.message.contains("orders"), "{}", refused.message);
-    let odd = (DRAIN.to_owned(), Change::Set(Some("perhaps".to_owned())));
+    let odd = (DRAIN.to_owned(), ConfigOp::Set(Some("perhaps".to_owned())));
     assert!(cluster.state.decide_alter_configs(Resource::Broker(BrokerId(1)), std::slice::from_ref(&odd)).is_err());
     assert!(cluster.state.decide_alter_configs(Resource::AllBrokers, &[odd]).is_err(), "draining is per broker");
 }
@@ -185,15 +185,15 @@ fn what_was_on_its_way_to_a_broker_that_is_lost_goes_elsewhere() {
     let on: Vec<i32> = (1..=4).filter(|broker| cluster.held()[broker] == 1).collect();
     let off: Vec<i32> = (1..=4).filter(|broker| !on.contains(broker)).collect();
     cluster.drain(on[0], true).unwrap();
-    let records = cluster.state.decide_moves(&cluster.all(), true);
+    let records = cluster.state.decide_rebalance(&cluster.all(), true);
     cluster.apply(&records);
     let target = if cluster.held()[&off[0]] == 1 { off[0] } else { off[1] };
     let other = if target == off[0] { off[1] } else { off[0] };
     let mut presence = cluster.all();
     presence.steady.remove(&BrokerId(target));
-    assert_eq!(cluster.state.decide_moves(&presence, true), [], "the target broker may come back soon");
+    assert_eq!(cluster.state.decide_rebalance(&presence, true), [], "the target broker may come back soon");
     presence.lost.insert(BrokerId(target));
-    let records = cluster.state.decide_moves(&presence, true);
+    let records = cluster.state.decide_rebalance(&presence, true);
     cluster.apply(&records);
     assert_eq!(cluster.held()[&other], 1);
     cluster.settle();
@@ -228,14 +228,14 @@ fn a_broker_is_removed_when_it_is_empty() {
     let mut cluster = Cluster::new(3);
     cluster.topic("orders", 6, 2);
     let remove = |cluster: &Cluster, broker, is_alive| cluster.state.decide_remove_broker(BrokerId(broker), is_alive);
-    assert_eq!(remove(&cluster, 9, false).unwrap_err().kind, Kind::UnknownBroker);
+    assert_eq!(remove(&cluster, 9, false).unwrap_err().kind, ErrorKind::UnknownBroker);
     assert!(remove(&cluster, 1, false).unwrap_err().message.contains("4 partition"));
     cluster.apply(&[Record::BrokerRemoved { broker: BrokerId(1) }]);
     assert!(cluster.state.broker(BrokerId(1)).is_some(), "a broker with replicas is never removed");
     cluster.drain(1, true).unwrap();
-    let records = cluster.state.decide_moves(&cluster.all(), false);
+    let records = cluster.state.decide_rebalance(&cluster.all(), false);
     cluster.apply(&records);
-    assert_eq!(remove(&cluster, 1, true).unwrap_err().kind, Kind::Limit, "reassignments are still in progress");
+    assert_eq!(remove(&cluster, 1, true).unwrap_err().kind, ErrorKind::Limit, "reassignments are still in progress");
     cluster.settle();
     let removed = remove(&cluster, 1, true).unwrap();
     cluster.apply(&[removed]);

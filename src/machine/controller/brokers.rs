@@ -5,13 +5,13 @@ use std::ops::Range;
 use super::configs::DRAIN;
 use super::names::is_internal;
 use super::record::{DirectoryId, Endpoints, Record};
-use super::refusal::{Kind, Refusal};
-use super::state::{Controller, PRODUCER_ID_BLOCK};
+use super::refusal::{ErrorKind, ControllerError};
+use super::state::{ClusterMetadata, PRODUCER_ID_BLOCK};
 use crate::ids::{BrokerId, Incarnation, PartitionId, ProducerId, ReplicaId};
 
 /// The outcome of a broker's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Joining {
+pub struct JoinDecision {
     /// The records to propose. Empty if the broker rejoins with nothing changed.
     pub records: Vec<Record>,
     /// Whether the broker was registered with a different data directory, which means that it has lost all its replicas.
@@ -19,12 +19,12 @@ pub struct Joining {
 }
 
 /// The incarnation of the bootstrap broker's replica in the controller's Raft group. All later incarnations are greater.
-pub const FOUNDER: Incarnation = Incarnation(1);
+pub const BOOTSTRAP_INCARNATION: Incarnation = Incarnation(1);
 
-impl Controller {
+impl ClusterMetadata {
     /// Returns the records that set the cluster ID and register the first broker, or `None` if the cluster is already bootstrapped.
     #[must_use]
-    pub fn decide_found(&self, cluster_id: &str, broker: BrokerId, directory: DirectoryId) -> Option<Vec<Record>> {
+    pub fn decide_bootstrap(&self, cluster_id: &str, broker: BrokerId, directory: DirectoryId) -> Option<Vec<Record>> {
         if self.cluster_id.is_some() {
             return None;
         }
@@ -36,16 +36,16 @@ impl Controller {
     ///
     /// A broker that is new or has a different data directory gets a new replica in the controller's Raft group. Each replica in its lost directory is replaced by a new, empty one.
     #[must_use]
-    pub fn decide_join(&self, broker: BrokerId, directory: DirectoryId, endpoints: &Endpoints) -> Joining {
+    pub fn decide_join(&self, broker: BrokerId, directory: DirectoryId, endpoints: &Endpoints) -> JoinDecision {
         let known = self.brokers.get(&broker);
         let forgotten = known.is_some_and(|known| known.directory != directory);
         let mut records = Vec::new();
 
         if known.is_none() || forgotten {
             records.push(Record::BrokerJoined { broker, directory });
-            let incarnation = self.next_incarnation.max(FOUNDER.next());
+            let incarnation = self.next_incarnation.max(BOOTSTRAP_INCARNATION.next());
             records.push(Record::ControllerReplica { replica: ReplicaId { broker, incarnation } });
-            let to_go = self.all_moving().flat_map(|(id, moving)| moving.removing.iter().map(move |it| (id, *it)));
+            let to_go = self.pending_reassignments().flat_map(|(id, moving)| moving.removing.iter().map(move |it| (id, *it)));
             let lost: Vec<_> =
                 self.replicas_on(broker).chain(to_go.filter(|(_, replica)| replica.broker == broker)).collect();
             records.extend(self.replacements(&lost, incarnation.next()));
@@ -54,19 +54,19 @@ impl Controller {
         if forgotten || known.and_then(|known| known.endpoints.as_ref()) != Some(endpoints) {
             records.push(Record::BrokerDescribed { broker, endpoints: endpoints.clone() });
         }
-        Joining { records, has_lost_data: forgotten }
+        JoinDecision { records, has_lost_data: forgotten }
     }
 
     /// Reserves the next block of producer IDs. The broker may assign these IDs once the record is applied.
     ///
     /// # Errors
     /// Returns [`Kind::Exhausted`] if no producer IDs are left.
-    pub fn decide_producer_ids(&self) -> Result<(Record, Range<i64>), Refusal> {
+    pub fn decide_producer_ids(&self) -> Result<(Record, Range<i64>), ControllerError> {
         let first = self.next_producer_id;
         let next = first.0.checked_add(PRODUCER_ID_BLOCK).ok_or_else(|| {
             let message =
                 "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit";
-            Refusal::new(Kind::Exhausted, message)
+            ControllerError::new(ErrorKind::Exhausted, message)
         })?;
         Ok((Record::ProducerIdsReserved { first, next: ProducerId(next) }, first.0..next))
     }
@@ -84,7 +84,7 @@ impl Controller {
                 let new = ReplicaId { broker: old.broker, incarnation };
                 records.push(Record::ReplicaReplaced { partition, old, new });
                 incarnation = incarnation.next();
-            } else if self.in_group(partition).contains(&old) {
+            } else if self.group_replicas(partition).contains(&old) {
                 records.push(Record::ReplicaDropped { partition, replica: old });
             }
         }
@@ -95,12 +95,12 @@ impl Controller {
     ///
     /// # Errors
     /// Returns [`Kind::UnknownBroker`] if the broker is not registered, or [`Kind::Limit`] if it hosts replicas, may still receive replicas, or is the last broker.
-    pub fn decide_remove_broker(&self, broker: BrokerId, is_alive: bool) -> Result<Record, Refusal> {
+    pub fn decide_remove_broker(&self, broker: BrokerId, is_alive: bool) -> Result<Record, ControllerError> {
         if !self.brokers.contains_key(&broker) {
-            return Err(Refusal::new(Kind::UnknownBroker, format!("Broker ID {broker} is not currently registered")));
+            return Err(ControllerError::new(ErrorKind::UnknownBroker, format!("Broker ID {broker} is not currently registered")));
         }
 
-        let refuse = |why: String| Err(Refusal::new(Kind::Limit, why));
+        let refuse = |why: String| Err(ControllerError::new(ErrorKind::Limit, why));
         let held = self.partitions_with(broker);
         if held > 0 {
             return refuse(format!(
@@ -119,7 +119,7 @@ impl Controller {
     /// Returns the number of partitions with a replica on `broker`, including replicas that are being removed.
     #[must_use]
     pub fn partitions_with(&self, broker: BrokerId) -> usize {
-        let to_go = self.all_moving().filter(|(_, moving)| moving.removing.iter().any(|it| it.broker == broker));
+        let to_go = self.pending_reassignments().filter(|(_, moving)| moving.removing.iter().any(|it| it.broker == broker));
         self.replicas_on(broker).count() + to_go.count()
     }
 
@@ -135,11 +135,11 @@ impl Controller {
     }
 
     /// Checks that enough other brokers remain to take over the replicas of `broker`.
-    pub(super) fn check_can_drain(&self, broker: BrokerId) -> Result<(), Refusal> {
+    pub(super) fn check_can_drain(&self, broker: BrokerId) -> Result<(), ControllerError> {
         let left = self.placeable_brokers().filter(|other| *other != broker).count();
         if left == 0 {
-            return Err(Refusal::new(
-                Kind::Limit,
+            return Err(ControllerError::new(
+                ErrorKind::Limit,
                 format!("No other broker is available to take over the replicas of broker {broker}."),
             ));
         }
@@ -157,7 +157,7 @@ impl Controller {
                     "Topic '{name}' has replication factor {count}, but only {left} broker(s) would remain without broker \
                      {broker}. Add a broker or reduce the replication factor first."
                 );
-                Err(Refusal::new(Kind::Limit, why))
+                Err(ControllerError::new(ErrorKind::Limit, why))
             }
         }
     }

@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 
 use super::recent_changes::Change;
 use super::record::{Record, Resource, Topic};
-pub use super::scope::Scope;
+pub use super::scope::PartitionScope;
 use super::scope::{EVERYTHING, Span, from};
-use super::state::Controller;
+use super::state::ClusterMetadata;
 use crate::ids::{PartitionIndex, RaftIndex, TopicId};
 use crate::machine::access;
 
-impl Controller {
+impl ClusterMetadata {
     /// Adds `record` to the change history. Must be called before the record is applied, while the name of a deleted topic can still be looked up.
-    pub(super) fn note(&mut self, record: &Record, at: RaftIndex) {
+    pub(super) fn track_change(&mut self, record: &Record, at: RaftIndex) {
         let name = |topic: &TopicId| self.topics.get(topic).map(|topic| topic.name.clone());
         let all_of = |topic: TopicId| from(topic, PartitionIndex(0));
         let (span, topic) = match record {
@@ -32,7 +32,7 @@ impl Controller {
             | Record::ReplicaDropped { partition, .. }
             | Record::ReplicaRefounded { partition, .. } => ((*partition, *partition), None),
             Record::Access(
-                access::Change::Enforced(_) | access::Change::AclAdded(_) | access::Change::AclRemoved(_),
+                access::AccessChange::Enforced(_) | access::AccessChange::AclAdded(_) | access::AccessChange::AclRemoved(_),
             ) => {
                 self.changes.rights_changed = at;
                 return;
@@ -47,15 +47,15 @@ impl Controller {
             | Record::Access(_)
             | Record::LevelRaised { .. } => return,
         };
-        self.changes.note(Change { at, span, topic });
+        self.changes.push(Change { at, span, topic });
     }
 
     /// Returns the partitions that have changed since `version`. Returns all partitions if `version` is `None` or older than the change history.
     #[must_use]
-    pub fn partitions_changed_since(&self, version: Option<RaftIndex>) -> Scope {
+    pub fn partitions_changed_since(&self, version: Option<RaftIndex>) -> PartitionScope {
         match version.and_then(|version| self.changes.since(version)) {
-            Some(changes) => Scope::new(changes.map(|change| change.span).collect()),
-            None => Scope::all(),
+            Some(changes) => PartitionScope::new(changes.map(|change| change.span).collect()),
+            None => PartitionScope::all(),
         }
     }
 
@@ -71,7 +71,7 @@ impl Controller {
     /// Iterates over the partition ranges in `scope`, yielding the topic, the index of the range's first partition, and the replicas of each partition in the range.
     pub fn partitions_in<'a>(
         &'a self,
-        scope: &'a Scope,
+        scope: &'a PartitionScope,
     ) -> impl Iterator<Item = (&'a Topic, PartitionIndex, &'a [Vec<crate::ids::ReplicaId>])> {
         let in_span = |(first, last): &'a Span| {
             self.topics.range(first.topic..=last.topic).map(move |(id, topic)| {

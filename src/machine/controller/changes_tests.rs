@@ -1,21 +1,21 @@
 use super::super::record::encode_entry;
-use super::super::{Controller, DirectoryId, Topic};
+use super::super::{ClusterMetadata, DirectoryId, Topic};
 use std::collections::BTreeMap;
 
 use super::*;
 use crate::ids::PartitionId;
 use crate::ids::{BrokerId, Incarnation, LogId, ReplicaId, Term};
-use crate::machine::controller::recent_changes::REMEMBERED_MAX;
+use crate::machine::controller::recent_changes::HISTORY_MAX;
 use crate::machine::topic_config::Values;
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 
 /// A controller state and the index of the next entry to apply.
-struct Log(Controller, u64);
+struct Log(ClusterMetadata, u64);
 
 impl Log {
     fn apply(&mut self, record: Record) {
         let (entry, id) = (encode_entry(&[record]), LogId { term: Term(1), index: RaftIndex(self.1) });
-        self.0.apply(Committed { id, payload: Payload::Command(&entry) }).expect("the entry is valid");
+        self.0.apply(CommittedEntry { id, payload: Payload::Command(&entry) }).expect("the entry is valid");
         self.1 += 1;
     }
 
@@ -52,7 +52,7 @@ fn set(resource: Resource) -> Record {
 
 #[test]
 fn only_what_was_decided_about_is_looked_at() {
-    let mut log = Log(Controller::default(), 1);
+    let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "many", 1000);
     let seen = Some(log.0.version());
     assert_eq!(log.touched(seen), []);
@@ -77,7 +77,7 @@ fn only_what_was_decided_about_is_looked_at() {
 
 #[test]
 fn everything_is_looked_at_first_and_when_configs_of_brokers_change_and_after_a_snapshot() {
-    let mut log = Log(Controller::default(), 1);
+    let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "a", 3);
     let seen = log.0.version();
     assert!(log.0.partitions_changed_since(None).is_all());
@@ -85,29 +85,29 @@ fn everything_is_looked_at_first_and_when_configs_of_brokers_change_and_after_a_
     log.create(2, "b", 1);
     assert!(log.0.partitions_changed_since(Some(seen)).is_all());
     assert_eq!(log.touched(Some(seen)).len(), 4, "each partition is listed once");
-    log.0 = Controller::restore(&log.0.snapshot()).expect("the snapshot is valid");
+    log.0 = ClusterMetadata::restore(&log.0.snapshot()).expect("the snapshot is valid");
     assert!(log.0.partitions_changed_since(Some(seen)).is_all() && log.0.topics_changed_since(seen).is_none());
     assert_eq!(log.touched(Some(log.0.version())), [], "nothing has changed since the current version");
 }
 
 #[test]
 fn a_reader_that_has_not_looked_for_long_looks_at_everything_and_memory_is_bounded() {
-    let mut log = Log(Controller::default(), 1);
+    let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "a", 3);
     log.create(2, "b", 2);
     let seen = log.0.version();
-    for _ in 0..REMEMBERED_MAX {
+    for _ in 0..HISTORY_MAX {
         log.apply(set(Resource::Topic(id(1))));
     }
     assert_eq!(log.touched(Some(seen)).len(), 3);
     log.apply(set(Resource::Topic(id(1))));
     assert!(log.0.partitions_changed_since(Some(seen)).is_all());
-    assert_eq!(log.0.changes.latest.len(), REMEMBERED_MAX);
+    assert_eq!(log.0.changes.latest.len(), HISTORY_MAX);
 }
 
 #[test]
 fn topics_that_came_went_or_grew_are_known_by_name() {
-    let mut log = Log(Controller::default(), 1);
+    let mut log = Log(ClusterMetadata::default(), 1);
     log.create(1, "a", 1);
     let seen = log.0.version();
     log.create(2, "b", 1);
@@ -119,13 +119,13 @@ fn topics_that_came_went_or_grew_are_known_by_name() {
 
 #[test]
 fn a_scope_has_each_partition_once_however_often_it_was_touched() {
-    let scope = Scope::new(vec![from(id(2), PartitionIndex(3)), from(id(1), PartitionIndex(0))]);
+    let scope = PartitionScope::new(vec![from(id(2), PartitionIndex(3)), from(id(1), PartitionIndex(0))]);
     let scope = scope.and([partition(2, 5), partition(3, 0), partition(2, 1)]);
     let map: BTreeMap<PartitionId, ()> =
         (1..=4).flat_map(|topic| (0..6).map(move |at| (partition(topic, at), ()))).collect();
     let found: Vec<_> = scope.of(&map).map(|(id, ())| (id.topic.0[0], id.partition.0)).collect();
     let wanted = (0..6).map(|at| (1, at)).chain([(2, 1), (2, 3), (2, 4), (2, 5), (3, 0)]);
     assert_eq!(found, wanted.collect::<Vec<_>>());
-    assert_eq!(Scope::all().of(&map).count(), 24);
-    assert!(Scope::all().and([partition(1, 1)]).is_all());
+    assert_eq!(PartitionScope::all().of(&map).count(), 24);
+    assert!(PartitionScope::all().and([partition(1, 1)]).is_all());
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::record::{Record, Resource};
-use super::refusal::{Kind, Refusal};
-use super::state::Controller;
+use super::refusal::{ErrorKind, ControllerError};
+use super::state::ClusterMetadata;
 use crate::ids::BrokerId;
-use crate::machine::topic_config::{self, Definition, Invalid, VALUE_BYTES_MAX, Values};
+use crate::machine::topic_config::{self, Definition, InvalidConfig, VALUE_BYTES_MAX, Values};
 
 const TYPE_TOPIC: i8 = 2;
 const TYPE_BROKER: i8 = 4;
@@ -14,11 +14,11 @@ const TYPE_BROKER: i8 = 4;
 /// The broker config that marks a broker as draining. While it is `true`, the broker's replicas are moved to other brokers and the broker receives no new ones.
 pub const DRAIN: &str = "ottla.drain";
 /// The broker config that declares a broker permanently lost when set to `true` (`ottla cluster unsafe-recover --running`). The value is not stored.
-pub const GIVEN_UP: &str = "ottla.given-up";
+pub const DECLARE_LOST: &str = "ottla.given-up";
 
 /// A change to one config (KIP-339).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum ConfigOp {
     /// Sets the value. `None` is rejected with Kafka's error message.
     Set(Option<String>),
     /// Removes the value, so that the default applies again.
@@ -29,36 +29,36 @@ pub enum Change {
     Subtract(Option<String>),
 }
 
-impl From<Invalid> for Refusal {
-    fn from(invalid: Invalid) -> Self {
-        Self::new(Kind::InvalidConfig, invalid.to_string())
+impl From<InvalidConfig> for ControllerError {
+    fn from(invalid: InvalidConfig) -> Self {
+        Self::new(ErrorKind::InvalidConfig, invalid.to_string())
     }
 }
 
-impl Controller {
+impl ClusterMetadata {
     /// Resolves the resource type and name in a request. An empty broker name means the cluster-wide default.
     ///
     /// # Errors
     /// Returns [`Kind::UnknownTopic`] or [`Kind::UnknownBroker`] if the resource does not exist, or [`Kind::InvalidRequest`] if the resource type is unsupported.
-    pub fn find_resource(&self, kind: i8, name: &str) -> Result<Resource, Refusal> {
+    pub fn find_resource(&self, kind: i8, name: &str) -> Result<Resource, ControllerError> {
         match (kind, name) {
-            (TYPE_TOPIC, "") => Err(Refusal::new(Kind::InvalidRequest, "Default topic resources are not allowed.")),
+            (TYPE_TOPIC, "") => Err(ControllerError::new(ErrorKind::InvalidRequest, "Default topic resources are not allowed.")),
             (TYPE_TOPIC, name) => {
                 super::names::check_name(name)?;
-                let unknown = || Refusal::new(Kind::UnknownTopic, format!("The topic '{name}' does not exist."));
+                let unknown = || ControllerError::new(ErrorKind::UnknownTopic, format!("The topic '{name}' does not exist."));
                 self.topic(name).map(|topic| Resource::Topic(topic.id)).ok_or_else(unknown)
             }
             (TYPE_BROKER, "") => Ok(Resource::AllBrokers),
             (TYPE_BROKER, name) => {
                 let message = "Unable to parse broker name as a base 10 number.";
-                let id = name.parse().map_err(|_| Refusal::new(Kind::InvalidRequest, message))?;
+                let id = name.parse().map_err(|_| ControllerError::new(ErrorKind::InvalidRequest, message))?;
                 if id < 0 {
-                    return Err(Refusal::new(Kind::InvalidRequest, "Invalid negative broker ID."));
+                    return Err(ControllerError::new(ErrorKind::InvalidRequest, "Invalid negative broker ID."));
                 }
-                let unknown = || Refusal::new(Kind::UnknownBroker, format!("No node with id {id} found."));
+                let unknown = || ControllerError::new(ErrorKind::UnknownBroker, format!("No node with id {id} found."));
                 self.brokers.get(&BrokerId(id)).map(|_| Resource::Broker(BrokerId(id))).ok_or_else(unknown)
             }
-            (kind, _) => Err(Refusal::new(Kind::InvalidRequest, format!("Unexpected resource type {kind}."))),
+            (kind, _) => Err(ControllerError::new(ErrorKind::InvalidRequest, format!("Unexpected resource type {kind}."))),
         }
     }
 
@@ -69,23 +69,23 @@ impl Controller {
     pub fn decide_alter_configs(
         &self,
         resource: Resource,
-        changes: &[(String, Change)],
-    ) -> Result<Vec<Record>, Refusal> {
+        changes: &[(String, ConfigOp)],
+    ) -> Result<Vec<Record>, ControllerError> {
         check_request(changes.iter().map(|(name, change)| {
-            (name.as_str(), !matches!(change, Change::Set(None) | Change::Append(None) | Change::Subtract(None)))
+            (name.as_str(), !matches!(change, ConfigOp::Set(None) | ConfigOp::Append(None) | ConfigOp::Subtract(None)))
         }))?;
 
-        let present = self.values(resource).ok_or_else(Refusal::unknown_topic)?;
+        let present = self.values(resource).ok_or_else(ControllerError::unknown_topic)?;
         let mut values = present.clone();
         for (name, change) in changes {
             let value = match change {
-                Change::Set(value) => value.clone(),
-                Change::Delete => None,
-                Change::Append(parts) => Some(change_list(resource, &values, name, parts, ListChange::Append)?),
-                Change::Subtract(parts) => Some(change_list(resource, &values, name, parts, ListChange::Subtract)?),
+                ConfigOp::Set(value) => value.clone(),
+                ConfigOp::Delete => None,
+                ConfigOp::Append(parts) => Some(change_list(resource, &values, name, parts, ListChange::Append)?),
+                ConfigOp::Subtract(parts) => Some(change_list(resource, &values, name, parts, ListChange::Subtract)?),
             };
             match value {
-                Some(value) if value.len() > VALUE_BYTES_MAX => return Err(Invalid::TooLong.into()),
+                Some(value) if value.len() > VALUE_BYTES_MAX => return Err(InvalidConfig::TooLong.into()),
                 Some(value) => values.insert(name.clone(), value),
                 None => values.remove(name),
             };
@@ -103,15 +103,15 @@ impl Controller {
         &self,
         resource: Resource,
         configs: &[(String, Option<String>)],
-    ) -> Result<Vec<Record>, Refusal> {
+    ) -> Result<Vec<Record>, ControllerError> {
         check_request(configs.iter().map(|(name, value)| (name.as_str(), value.is_some())))?;
-        let present = self.values(resource).ok_or_else(Refusal::unknown_topic)?;
+        let present = self.values(resource).ok_or_else(ControllerError::unknown_topic)?;
         let values = configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
         self.check_values(resource, present, &values)?;
         Ok(difference(resource, present, &values))
     }
 
-    fn check_values(&self, resource: Resource, present: &Values, values: &Values) -> Result<(), Refusal> {
+    fn check_values(&self, resource: Resource, present: &Values, values: &Values) -> Result<(), ControllerError> {
         let mut others = values.clone();
         if let Resource::Broker(broker) = resource
             && let Some(drain) = others.remove(DRAIN)
@@ -123,7 +123,7 @@ impl Controller {
                 other => {
                     let message =
                         format!("Invalid value {other} for configuration {DRAIN}: Expected value to be either true or false");
-                    return Err(Refusal::new(Kind::InvalidRequest, message));
+                    return Err(ControllerError::new(ErrorKind::InvalidRequest, message));
                 }
             }
         }
@@ -132,11 +132,11 @@ impl Controller {
 }
 
 /// Rejects null values and duplicate keys, which Kafka checks before it validates the values.
-fn check_request<'a>(configs: impl Iterator<Item = (&'a str, bool)> + Clone) -> Result<(), Refusal> {
+fn check_request<'a>(configs: impl Iterator<Item = (&'a str, bool)> + Clone) -> Result<(), ControllerError> {
     let without: Vec<_> = configs.clone().filter(|(_, has_value)| !has_value).map(|(name, _)| name).collect();
     if !without.is_empty() {
-        return Err(Refusal::new(
-            Kind::InvalidRequest,
+        return Err(ControllerError::new(
+            ErrorKind::InvalidRequest,
             format!("Null value not supported for : {}", without.join(",")),
         ));
     }
@@ -144,14 +144,14 @@ fn check_request<'a>(configs: impl Iterator<Item = (&'a str, bool)> + Clone) -> 
     let mut seen = BTreeSet::new();
     for (name, _) in configs {
         if !seen.insert(name) {
-            return Err(Refusal::new(Kind::InvalidRequest, "Error due to duplicate config keys"));
+            return Err(ControllerError::new(ErrorKind::InvalidRequest, "Error due to duplicate config keys"));
         }
     }
     Ok(())
 }
 
 /// Looks up a config definition by its topic config name or its broker config name, depending on `resource`.
-fn find(resource: Resource, name: &str) -> Option<Definition> {
+fn find_definition(resource: Resource, name: &str) -> Option<Definition> {
     match resource {
         Resource::Topic(_) => topic_config::find(name).copied(),
         Resource::Broker(_) | Resource::AllBrokers => {
@@ -161,7 +161,7 @@ fn find(resource: Resource, name: &str) -> Option<Definition> {
     }
 }
 
-fn check_values(resource: Resource, present: &Values, values: &Values) -> Result<(), Refusal> {
+fn check_values(resource: Resource, present: &Values, values: &Values) -> Result<(), ControllerError> {
     let is_new = |name: &str, value: &String| present.get(name) != Some(value);
     if matches!(resource, Resource::Topic(_)) {
         topic_config::check_topic(values)?;
@@ -172,13 +172,13 @@ fn check_values(resource: Resource, present: &Values, values: &Values) -> Result
     }
 
     for (name, value) in values {
-        let Some(definition) = find(resource, name) else {
+        let Some(definition) = find_definition(resource, name) else {
             let message = format!("Cannot update these configs dynamically: Set({name})");
-            return Err(Refusal::new(Kind::InvalidRequest, message));
+            return Err(ControllerError::new(ErrorKind::InvalidRequest, message));
         };
         // Kafka brokers validate their own configs and return the same error code for every problem.
         let checked = if is_new(name, value) { definition.check_new(value) } else { definition.check(value) };
-        checked.map_err(|invalid| Refusal::new(Kind::InvalidRequest, invalid.to_string()))?;
+        checked.map_err(|invalid| ControllerError::new(ErrorKind::InvalidRequest, invalid.to_string()))?;
     }
     Ok(())
 }
@@ -196,11 +196,11 @@ fn change_list(
     name: &str,
     parts: &Option<String>,
     how: ListChange,
-) -> Result<String, Refusal> {
-    let definition = find(resource, name).filter(Definition::is_list).ok_or_else(|| {
+) -> Result<String, ControllerError> {
+    let definition = find_definition(resource, name).filter(Definition::is_list).ok_or_else(|| {
         let verb = if how == ListChange::Append { "APPEND" } else { "SUBTRACT" };
         let message = format!("Can't {verb} to key {name} because its type is not LIST.");
-        Refusal::new(Kind::InvalidConfig, message)
+        ControllerError::new(ErrorKind::InvalidConfig, message)
     })?;
 
     let present = values.get(name).map_or(definition.default, String::as_str);

@@ -1,22 +1,22 @@
 use super::super::record::encode_entry;
 use super::super::topics::{NewTopic, TopicDefaults};
-use super::super::{Controller, DirectoryId, Record};
+use super::super::{ClusterMetadata, DirectoryId, Record};
 use super::*;
 use crate::ids::{LogId, RaftIndex, Term, TopicId};
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 
 const TOPIC: TopicId = TopicId([1; 16]);
 
-fn apply(state: &mut Controller, records: &[Record]) {
+fn apply(state: &mut ClusterMetadata, records: &[Record]) {
     let id = LogId { term: Term(1), index: RaftIndex(1) };
-    state.apply(Committed { id, payload: Payload::Command(&encode_entry(records)) }).unwrap();
+    state.apply(CommittedEntry { id, payload: Payload::Command(&encode_entry(records)) }).unwrap();
 }
 
 #[test]
 fn batches_that_brokers_cannot_send_each_other_are_not_allowed_anew() {
     const WHY: &str = "Value must be no more than 133169152, as brokers cannot send each other larger batches";
-    let mut state = Controller::default();
-    let founded = state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
+    let mut state = ClusterMetadata::default();
+    let founded = state.decide_bootstrap("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
     apply(&mut state, &founded);
     let new = NewTopic { name: "t".to_owned(), partitions: 1, replication_factor: 1, id: TOPIC, ..NewTopic::default() };
     let defaults = TopicDefaults { partitions: 1, replication_factor: 1 };
@@ -34,7 +34,7 @@ fn batches_that_brokers_cannot_send_each_other_are_not_allowed_anew() {
         let stored = Record::ConfigSet { resource, name: name.to_owned(), value: "2000000000".to_owned() };
         apply(&mut state, &[stored]);
         let other = if resource == topic { "segment.bytes" } else { "log.segment.bytes" };
-        let change = [(other.to_owned(), Change::Set(Some("2000000".to_owned())))];
+        let change = [(other.to_owned(), ConfigOp::Set(Some("2000000".to_owned())))];
         assert_eq!(state.decide_alter_configs(resource, &change).unwrap().len(), 1);
     }
 }
@@ -42,12 +42,12 @@ fn batches_that_brokers_cannot_send_each_other_are_not_allowed_anew() {
 /// Kafka also rejects `log.retention.ms=0`. Operators who set 0 usually mean "unlimited", but it would delete all records.
 #[test]
 fn no_broker_keeps_records_for_no_time_at_all() {
-    let mut state = Controller::default();
-    let founded = state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
+    let mut state = ClusterMetadata::default();
+    let founded = state.decide_bootstrap("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
     apply(&mut state, &founded);
     for resource in [Resource::Broker(BrokerId(1)), Resource::AllBrokers] {
         let set = |value: &str| {
-            let change = [("log.retention.ms".to_owned(), Change::Set(Some(value.to_owned())))];
+            let change = [("log.retention.ms".to_owned(), ConfigOp::Set(Some(value.to_owned())))];
             state.decide_alter_configs(resource, &change).map(|records| records.len())
         };
         assert_eq!((set("-1"), set("1")), (Ok(1), Ok(1)));

@@ -1,27 +1,27 @@
-use crate::machine::controller::configs::Change;
+use crate::machine::controller::configs::ConfigOp;
 use crate::machine::controller::record::{decode_entry, encode_entry};
-use crate::machine::controller::topics::{CreatedTopic, MorePartitions, NewTopic, TopicDefaults};
+use crate::machine::controller::topics::{CreatedTopic, NewPartitions, NewTopic, TopicDefaults};
 
 use super::*;
 use crate::ids::{LogId, RaftIndex, Term};
-use crate::machine::controller::refusal::{Kind, Refusal};
+use crate::machine::controller::refusal::{ErrorKind, ControllerError};
 use crate::protocol::batch::BatchHeader;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
 const DEFAULTS: TopicDefaults = TopicDefaults { partitions: 2, replication_factor: 1 };
 
-fn apply(state: &mut Controller, records: &[Record]) {
+fn apply(state: &mut ClusterMetadata, records: &[Record]) {
     let entry = encode_entry(records);
     assert_eq!(decode_entry(&entry).as_deref(), Ok(records));
     state
-        .apply(Committed { id: LogId { term: Term(1), index: RaftIndex(1) }, payload: Payload::Command(&entry) })
+        .apply(CommittedEntry { id: LogId { term: Term(1), index: RaftIndex(1) }, payload: Payload::Command(&entry) })
         .unwrap();
 }
 
-fn cluster(brokers: i32) -> Controller {
-    let mut state = Controller::default();
-    let founded = state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
+fn cluster(brokers: i32) -> ClusterMetadata {
+    let mut state = ClusterMetadata::default();
+    let founded = state.decide_bootstrap("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
     apply(&mut state, &founded);
     for broker in 2..=brokers {
         let joining = state.decide_join(BrokerId(broker), DirectoryId([1; 16]), &at(broker));
@@ -44,16 +44,16 @@ fn new_topic(n: u8, name: &str) -> NewTopic {
     NewTopic { name: name.to_owned(), partitions: -1, replication_factor: -1, id: id(n), ..NewTopic::default() }
 }
 
-fn decide(state: &Controller, topic: NewTopic) -> Result<CreatedTopic, Refusal> {
+fn decide(state: &ClusterMetadata, topic: NewTopic) -> Result<CreatedTopic, ControllerError> {
     state.decide_create_topics(&[topic], DEFAULTS, &|_| true).remove(0)
 }
 
-fn create(state: &mut Controller, n: u8, name: &str) {
+fn create(state: &mut ClusterMetadata, n: u8, name: &str) {
     let created = decide(state, new_topic(n, name)).unwrap();
     apply(state, &[created.record]);
 }
 
-fn refused<T: std::fmt::Debug>(result: Result<T, Refusal>) -> (Kind, String) {
+fn rejected<T: std::fmt::Debug>(result: Result<T, ControllerError>) -> (ErrorKind, String) {
     let refusal = result.unwrap_err();
     (refusal.kind, refusal.message)
 }
@@ -96,10 +96,10 @@ fn names_are_refused_in_kafkas_words() {
         ("a_b", "Topic 'a_b' collides with existing topic: a.b".to_owned()),
     ];
     for (name, message) in expected {
-        assert_eq!(refused(decide(&state, new_topic(2, name))), (Kind::InvalidTopic, message));
+        assert_eq!(rejected(decide(&state, new_topic(2, name))), (ErrorKind::InvalidTopic, message));
     }
-    let exists = (Kind::TopicExists, "Topic 'a.b' already exists.".to_owned());
-    assert_eq!(refused(decide(&state, new_topic(2, "a.b"))), exists);
+    let exists = (ErrorKind::TopicExists, "Topic 'a.b' already exists.".to_owned());
+    assert_eq!(rejected(decide(&state, new_topic(2, "a.b"))), exists);
     assert!(decide(&state, new_topic(2, &"x".repeat(249))).is_ok());
 }
 
@@ -109,23 +109,23 @@ fn counts_are_refused_in_kafkas_words() {
     let with = |partitions, replication_factor| NewTopic { partitions, replication_factor, ..new_topic(1, "t") };
     for partitions in [0, -2, i32::MIN] {
         let message = "Number of partitions was set to an invalid non-positive value.";
-        assert_eq!(refused(decide(&state, with(partitions, -1))), (Kind::InvalidPartitions, message.to_owned()));
+        assert_eq!(rejected(decide(&state, with(partitions, -1))), (ErrorKind::InvalidPartitions, message.to_owned()));
     }
     for replicas in [0, -2] {
         let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-        assert_eq!(refused(decide(&state, with(0, replicas))), (Kind::InvalidReplicationFactor, message.to_owned()));
+        assert_eq!(rejected(decide(&state, with(0, replicas))), (ErrorKind::InvalidReplicationFactor, message.to_owned()));
     }
     let message = "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached \
         because only 2 broker(s) are registered or some brokers have all their log directories cordoned.";
-    assert_eq!(refused(decide(&state, with(1, 3))), (Kind::InvalidReplicationFactor, message.to_owned()));
+    assert_eq!(rejected(decide(&state, with(1, 3))), (ErrorKind::InvalidReplicationFactor, message.to_owned()));
     let message = "Excessively large number of partitions per request.";
-    assert_eq!(refused(decide(&state, with(i32::MAX, 1))), (Kind::Limit, message.to_owned()));
+    assert_eq!(rejected(decide(&state, with(i32::MAX, 1))), (ErrorKind::Limit, message.to_owned()));
     let many = [with(5000, 1), NewTopic { name: "u".to_owned(), ..with(5001, 1) }];
     assert!(
         state
             .decide_create_topics(&many, DEFAULTS, &|_| true)
             .into_iter()
-            .all(|result| refused(result).0 == Kind::Limit)
+            .all(|result| rejected(result).0 == ErrorKind::Limit)
     );
 }
 
@@ -133,18 +133,18 @@ fn counts_are_refused_in_kafkas_words() {
 fn configs_of_a_new_topic_are_checked_before_its_counts() {
     let state = cluster(1);
     let with = |configs| NewTopic { configs, partitions: 0, ..new_topic(1, "t") };
-    let unknown = (Kind::InvalidConfig, "Unknown topic config name: nosuch".to_owned());
-    assert_eq!(refused(decide(&state, with(pairs(&[("nosuch", "1")])))), unknown);
-    let null = (Kind::InvalidConfig, "Null value not supported for topic configs: retention.ms".to_owned());
-    assert_eq!(refused(decide(&state, with(vec![("retention.ms".to_owned(), None)]))), null);
+    let unknown = (ErrorKind::InvalidConfig, "Unknown topic config name: nosuch".to_owned());
+    assert_eq!(rejected(decide(&state, with(pairs(&[("nosuch", "1")])))), unknown);
+    let null = (ErrorKind::InvalidConfig, "Null value not supported for topic configs: retention.ms".to_owned());
+    assert_eq!(rejected(decide(&state, with(vec![("retention.ms".to_owned(), None)]))), null);
 }
 
-type Chosen<'a> = &'a [(i32, &'a [i32])];
+type ManualAssignments<'a> = &'a [(i32, &'a [i32])];
 
 #[test]
 fn manual_assignments_are_checked() {
     let state = cluster(3);
-    let topic = |assignments: Chosen<'_>| NewTopic {
+    let topic = |assignments: ManualAssignments<'_>| NewTopic {
         assignments: assignments.iter().map(|(p, b)| (*p, b.iter().copied().map(BrokerId).collect())).collect(),
         ..new_topic(1, "t")
     };
@@ -153,7 +153,7 @@ fn manual_assignments_are_checked() {
     let brokers: Vec<Vec<_>> = created.partitions.iter().map(|r| r.iter().map(|r| r.broker.0).collect()).collect();
     assert_eq!(brokers, [[2, 3], [3, 1]]);
 
-    let wrong: [(Chosen<'_>, &str); 6] = [
+    let wrong: [(ManualAssignments<'_>, &str); 6] = [
         (&[(0, &[])], "The manual partition assignment includes an empty replica list."),
         (&[(0, &[9])], "The manual partition assignment includes broker 9, but no such broker is registered."),
         (&[(0, &[2, 2])], "The manual partition assignment includes the broker 2 more than once."),
@@ -166,12 +166,12 @@ fn manual_assignments_are_checked() {
         ),
     ];
     for (assignments, message) in wrong {
-        let expected = (Kind::InvalidReplicaAssignment, message.to_owned());
-        assert_eq!(refused(decide(&state, topic(assignments))), expected);
+        let expected = (ErrorKind::InvalidReplicaAssignment, message.to_owned());
+        assert_eq!(rejected(decide(&state, topic(assignments))), expected);
     }
     let counted = NewTopic { partitions: 1, ..topic(&[(0, &[1])]) };
     let message = "A manual partition assignment was specified, but numPartitions was not set to -1.";
-    assert_eq!(refused(decide(&state, counted)), (Kind::InvalidRequest, message.to_owned()));
+    assert_eq!(rejected(decide(&state, counted)), (ErrorKind::InvalidRequest, message.to_owned()));
 }
 
 #[test]
@@ -179,9 +179,9 @@ fn topics_of_one_request_see_each_other() {
     let mut state = cluster(1);
     let request = [new_topic(1, "a.b"), new_topic(2, "c"), new_topic(3, "a_b"), new_topic(4, "c"), new_topic(5, "d")];
     let mut results = state.decide_create_topics(&request, DEFAULTS, &|_| true);
-    assert_eq!(refused(results.remove(3)).1, "Duplicate topic name.");
-    assert_eq!(refused(results.remove(2)).1, "Topic 'a_b' collides with existing topic: a.b");
-    assert_eq!(refused(results.remove(1)).1, "Duplicate topic name.");
+    assert_eq!(rejected(results.remove(3)).1, "Duplicate topic name.");
+    assert_eq!(rejected(results.remove(2)).1, "Topic 'a_b' collides with existing topic: a.b");
+    assert_eq!(rejected(results.remove(1)).1, "Duplicate topic name.");
     let records: Vec<_> = results.into_iter().map(|result| result.unwrap().record).collect();
     apply(&mut state, &records);
     assert_eq!(state.topics().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), ["a.b", "d"]);
@@ -196,8 +196,8 @@ fn a_deleted_topic_is_gone_and_its_name_is_free() {
     let deleted = state.decide_delete_topic("a.b").unwrap();
     assert_eq!(state.decide_delete_topic_id(id(1)), Ok(deleted.clone()));
     apply(&mut state, &[deleted]);
-    assert_eq!(refused(state.decide_delete_topic("a.b")).0, Kind::UnknownTopic);
-    assert_eq!(refused(state.decide_delete_topic_id(id(1))).0, Kind::UnknownTopicId);
+    assert_eq!(rejected(state.decide_delete_topic("a.b")).0, ErrorKind::UnknownTopic);
+    assert_eq!(rejected(state.decide_delete_topic_id(id(1))).0, ErrorKind::UnknownTopicId);
     create(&mut state, 2, "a_b");
     check(&state);
 }
@@ -206,24 +206,24 @@ fn a_deleted_topic_is_gone_and_its_name_is_free() {
 fn partitions_are_added_with_kafkas_rules() {
     let mut state = cluster(2);
     create(&mut state, 1, "t");
-    let ask = |state: &Controller, count, assignments: Option<&[&[i32]]>| {
+    let ask = |state: &ClusterMetadata, count, assignments: Option<&[&[i32]]>| {
         let assignments = assignments.map(|a| a.iter().map(|b| b.iter().copied().map(BrokerId).collect()).collect());
         state
-            .decide_create_partitions(&[MorePartitions { name: "t".to_owned(), count, assignments, start: 0 }], &|_| {
+            .decide_create_partitions(&[NewPartitions { name: "t".to_owned(), count, assignments, start: 0 }], &|_| {
                 true
             })
             .remove(0)
     };
-    let invalid = |message: &str| (Kind::InvalidPartitions, message.to_owned());
-    assert_eq!(refused(ask(&state, 2, None)), invalid("Topic already has 2 partition(s)."));
+    let invalid = |message: &str| (ErrorKind::InvalidPartitions, message.to_owned());
+    assert_eq!(rejected(ask(&state, 2, None)), invalid("Topic already has 2 partition(s)."));
     let message = "The topic t currently has 2 partition(s); 1 would not be an increase.";
-    assert_eq!(refused(ask(&state, 1, None)), invalid(message));
-    let assignment = |message: &str| (Kind::InvalidReplicaAssignment, message.to_owned());
+    assert_eq!(rejected(ask(&state, 1, None)), invalid(message));
+    let assignment = |message: &str| (ErrorKind::InvalidReplicaAssignment, message.to_owned());
     // `None` lets the cluster place the replicas, whereas an empty list is a manual assignment of zero partitions.
     let message = "Attempted to add 2 additional partition(s), but only 0 assignment(s) were specified.";
-    assert_eq!(refused(ask(&state, 4, Some(&[]))), assignment(message));
-    assert_eq!(refused(ask(&state, 3, Some(&[&[1, 2]]))).0, Kind::InvalidReplicaAssignment);
-    assert_eq!(refused(ask(&state, i32::MAX, None)).0, Kind::Limit);
+    assert_eq!(rejected(ask(&state, 4, Some(&[]))), assignment(message));
+    assert_eq!(rejected(ask(&state, 3, Some(&[&[1, 2]]))).0, ErrorKind::InvalidReplicaAssignment);
+    assert_eq!(rejected(ask(&state, i32::MAX, None)).0, ErrorKind::Limit);
 
     let four = ask(&state, 4, None).unwrap();
     apply(&mut state, &[four]);
@@ -242,15 +242,15 @@ fn configs_change_one_by_one_or_all_at_once() {
     let topic = state.find_resource(2, "t").unwrap();
     let text = |text: &str| Some(text.to_owned());
     let changes = [
-        ("retention.ms".to_owned(), Change::Set(text("5"))),
-        ("cleanup.policy".to_owned(), Change::Append(text("compact,delete"))),
-        ("segment.ms".to_owned(), Change::Delete),
+        ("retention.ms".to_owned(), ConfigOp::Set(text("5"))),
+        ("cleanup.policy".to_owned(), ConfigOp::Append(text("compact,delete"))),
+        ("segment.ms".to_owned(), ConfigOp::Delete),
     ];
     let records = state.decide_alter_configs(topic, &changes).unwrap();
     apply(&mut state, &records);
     assert_eq!(state.topic("t").unwrap().configs["cleanup.policy"], "delete,compact");
 
-    let subtract = [("cleanup.policy".to_owned(), Change::Subtract(text("delete")))];
+    let subtract = [("cleanup.policy".to_owned(), ConfigOp::Subtract(text("delete")))];
     let records = state.decide_alter_configs(topic, &subtract).unwrap();
     assert_eq!(records.len(), 1);
     apply(&mut state, &records);
@@ -269,31 +269,31 @@ fn wrong_config_changes_are_refused_in_kafkas_words() {
     let topic = Resource::Topic(id(1));
     let alter = |resource, name: &str, change| state.decide_alter_configs(resource, &[(name.to_owned(), change)]);
     let one = || Some("1".to_owned());
-    let null = (Kind::InvalidRequest, "Null value not supported for : segment.ms".to_owned());
-    assert_eq!(refused(alter(topic, "segment.ms", Change::Set(None))), null);
-    let no_list = (Kind::InvalidConfig, "Can't APPEND to key segment.ms because its type is not LIST.".to_owned());
-    assert_eq!(refused(alter(topic, "segment.ms", Change::Append(one()))), no_list);
-    assert_eq!(refused(alter(topic, "nosuch", Change::Set(one()))).0, Kind::InvalidConfig);
-    assert_eq!(alter(topic, "nosuch", Change::Delete), Ok(vec![]));
-    let twice = [("segment.ms".to_owned(), Change::Set(one())), ("segment.ms".to_owned(), Change::Delete)];
-    let expected = (Kind::InvalidRequest, "Error due to duplicate config keys".to_owned());
-    assert_eq!(refused(state.decide_alter_configs(topic, &twice)), expected);
-    assert_eq!(refused(alter(Resource::Topic(id(9)), "segment.ms", Change::Delete)).0, Kind::UnknownTopic);
-    assert_eq!(refused(alter(Resource::AllBrokers, "log.dirs", Change::Set(one()))).0, Kind::InvalidRequest);
+    let null = (ErrorKind::InvalidRequest, "Null value not supported for : segment.ms".to_owned());
+    assert_eq!(rejected(alter(topic, "segment.ms", ConfigOp::Set(None))), null);
+    let no_list = (ErrorKind::InvalidConfig, "Can't APPEND to key segment.ms because its type is not LIST.".to_owned());
+    assert_eq!(rejected(alter(topic, "segment.ms", ConfigOp::Append(one()))), no_list);
+    assert_eq!(rejected(alter(topic, "nosuch", ConfigOp::Set(one()))).0, ErrorKind::InvalidConfig);
+    assert_eq!(alter(topic, "nosuch", ConfigOp::Delete), Ok(vec![]));
+    let twice = [("segment.ms".to_owned(), ConfigOp::Set(one())), ("segment.ms".to_owned(), ConfigOp::Delete)];
+    let expected = (ErrorKind::InvalidRequest, "Error due to duplicate config keys".to_owned());
+    assert_eq!(rejected(state.decide_alter_configs(topic, &twice)), expected);
+    assert_eq!(rejected(alter(Resource::Topic(id(9)), "segment.ms", ConfigOp::Delete)).0, ErrorKind::UnknownTopic);
+    assert_eq!(rejected(alter(Resource::AllBrokers, "log.dirs", ConfigOp::Set(one()))).0, ErrorKind::InvalidRequest);
     let message = "Invalid value x for configuration log.retention.ms: Not a number of type LONG";
-    let bad = refused(alter(Resource::Broker(BrokerId(1)), "log.retention.ms", Change::Set(Some("x".to_owned()))));
-    assert_eq!(bad, (Kind::InvalidRequest, message.to_owned()));
+    let bad = rejected(alter(Resource::Broker(BrokerId(1)), "log.retention.ms", ConfigOp::Set(Some("x".to_owned()))));
+    assert_eq!(bad, (ErrorKind::InvalidRequest, message.to_owned()));
 
     for (kind, name, expected) in [
-        (2, "u", Kind::UnknownTopic),
-        (2, "u u", Kind::InvalidTopic),
-        (2, "", Kind::InvalidRequest),
-        (4, "7", Kind::UnknownBroker),
-        (4, "x", Kind::InvalidRequest),
-        (4, "-1", Kind::InvalidRequest),
-        (8, "1", Kind::InvalidRequest),
+        (2, "u", ErrorKind::UnknownTopic),
+        (2, "u u", ErrorKind::InvalidTopic),
+        (2, "", ErrorKind::InvalidRequest),
+        (4, "7", ErrorKind::UnknownBroker),
+        (4, "x", ErrorKind::InvalidRequest),
+        (4, "-1", ErrorKind::InvalidRequest),
+        (8, "1", ErrorKind::InvalidRequest),
     ] {
-        assert_eq!(refused(state.find_resource(kind, name)).0, expected, "{kind} {name}");
+        assert_eq!(rejected(state.find_resource(kind, name)).0, expected, "{kind} {name}");
     }
     assert_eq!(state.find_resource(4, ""), Ok(Resource::AllBrokers));
 }
@@ -326,7 +326,7 @@ fn producer_ids_come_in_blocks_that_never_meet() {
     }
     assert_eq!(taken.len(), 3000);
     state.next_producer_id = ProducerId(i64::MAX - 5);
-    assert_eq!(refused(state.decide_producer_ids()).0, Kind::Exhausted);
+    assert_eq!(rejected(state.decide_producer_ids()).0, ErrorKind::Exhausted);
 }
 
 #[test]
@@ -350,7 +350,7 @@ fn a_replica_that_forgot_gets_an_incarnation_of_its_own() {
 fn a_cluster_is_founded_once_and_brokers_are_known_by_their_directory() {
     let mut state = cluster(1);
     assert_eq!(state.cluster_id(), Some("cluster"));
-    assert_eq!(state.decide_found("other", BrokerId(1), DirectoryId([2; 16])), None);
+    assert_eq!(state.decide_bootstrap("other", BrokerId(1), DirectoryId([2; 16])), None);
     let described = Record::BrokerDescribed { broker: BrokerId(1), endpoints: at(1) };
     let joining = state.decide_join(BrokerId(1), DirectoryId([1; 16]), &at(1));
     assert_eq!(joining.records, std::slice::from_ref(&described));
@@ -373,7 +373,7 @@ fn a_broker_that_lost_its_directory_comes_back_with_new_replicas_that_found_noth
     let joining = state.decide_join(BrokerId(2), DirectoryId([9; 16]), &at(2));
     assert!(joining.has_lost_data);
     apply(&mut state, &joining.records);
-    let state = Controller::restore(&state.snapshot()).unwrap();
+    let state = ClusterMetadata::restore(&state.snapshot()).unwrap();
     let now = state.replicas(partition).unwrap();
     assert_eq!(state.initial_replicas(partition).unwrap(), first, "the initial replicas do not change");
     let place = first.iter().position(|replica| replica.broker == BrokerId(2)).unwrap();
@@ -391,15 +391,15 @@ fn what_a_newer_version_wrote_stops_and_changes_nothing() {
     entry.push(200);
     let newer = StateError::Newer { what: "controller record", number: 200 };
     let id = LogId::default();
-    assert_eq!(state.apply(Committed { id, payload: Payload::Command(&entry) }), Err(MachineError::Command(newer)));
+    assert_eq!(state.apply(CommittedEntry { id, payload: Payload::Command(&entry) }), Err(MachineError::Command(newer)));
     assert_eq!(state, cluster(1));
     let header = BatchHeader::parse(&[&[0; 11][..], &[49], &[0; 49]].concat()).unwrap();
     assert_eq!(
-        state.apply(Committed { id, payload: Payload::Records { header: &header, batch: None } }),
+        state.apply(CommittedEntry { id, payload: Payload::Records { header: &header, batch: None } }),
         Err(MachineError::Records)
     );
     assert_eq!(
-        Controller::restore(&[9]),
+        ClusterMetadata::restore(&[9]),
         Err(MachineError::Snapshot(StateError::Newer { what: "version", number: 9 }))
     );
 }
@@ -465,7 +465,7 @@ fn records_keep_their_bytes() {
 }
 
 /// Checks the controller's invariants, and that the state survives a snapshot round trip.
-fn check(state: &Controller) {
+fn check(state: &ClusterMetadata) {
     let mut incarnations = BTreeSet::new();
     let mut folded = BTreeSet::new();
     let mut partitions = 0;
@@ -486,7 +486,7 @@ fn check(state: &Controller) {
     assert_eq!(partitions, state.partition_count());
     assert_eq!(state.topics.len(), state.names.len());
     assert_eq!(state.topics.len(), state.collision_keys.len());
-    assert_eq!(Controller::restore(&state.snapshot()).as_ref(), Ok(state));
+    assert_eq!(ClusterMetadata::restore(&state.snapshot()).as_ref(), Ok(state));
 }
 
 #[derive(Clone, Debug)]
@@ -515,7 +515,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..40)
 }
 
-fn records_of(state: &Controller, step: &Step) -> Vec<Record> {
+fn records_of(state: &ClusterMetadata, step: &Step) -> Vec<Record> {
     match step {
         Step::Create(topics) => {
             let request: Vec<_> = topics
@@ -531,12 +531,12 @@ fn records_of(state: &Controller, step: &Step) -> Vec<Record> {
         }
         Step::Delete(name) => state.decide_delete_topic(name).into_iter().collect(),
         Step::Grow(name, count) => {
-            let more = MorePartitions { name: name.clone(), count: *count, assignments: None, start: 1 };
+            let more = NewPartitions { name: name.clone(), count: *count, assignments: None, start: 1 };
             state.decide_create_partitions(&[more], &|_| true).into_iter().filter_map(Result::ok).collect()
         }
         Step::Alter(name, config, value) => {
             let Ok(resource) = state.find_resource(2, name) else { return vec![] };
-            let change = [(config.clone(), Change::Set(Some(value.clone())))];
+            let change = [(config.clone(), ConfigOp::Set(Some(value.clone())))];
             state.decide_alter_configs(resource, &change).unwrap_or_default()
         }
         Step::Replace(name, partition) => {
@@ -579,12 +579,12 @@ proptest! {
     #[test]
     fn damaged_bytes_never_panic(junk in proptest::collection::vec(any::<u8>(), 0..200), at in any::<prop::sample::Index>(), to in any::<u8>()) {
         let _ = decode_entry(&junk);
-        let _ = Controller::restore(&junk);
+        let _ = ClusterMetadata::restore(&junk);
         let mut state = cluster(2);
         create(&mut state, 1, "t");
         let mut snapshot = state.snapshot().to_vec();
         let at = at.index(snapshot.len());
         snapshot[at] = to;
-        let _ = Controller::restore(&snapshot);
+        let _ = ClusterMetadata::restore(&snapshot);
     }
 }

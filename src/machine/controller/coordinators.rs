@@ -1,15 +1,15 @@
 //! Maps a group ID or transactional ID to its coordinator partition.
 
-use super::level::Level;
+use super::level::ClusterVersion;
 use super::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use super::state::Controller;
+use super::state::ClusterMetadata;
 use crate::ids::{PartitionId, PartitionIndex};
 
-impl Controller {
+impl ClusterMetadata {
     /// Returns whether the partitions of `topic` act as coordinators.
     #[must_use]
     pub fn has_coordinators(&self, topic: &str) -> bool {
-        topic == OFFSETS_TOPIC || (topic == TRANSACTIONS_TOPIC && self.level() >= Level::TRANSACTIONS)
+        topic == OFFSETS_TOPIC || (topic == TRANSACTIONS_TOPIC && self.cluster_version() >= ClusterVersion::TRANSACTIONS)
     }
 
     /// Returns the partition of `topic` that coordinates `key`, or `None` if `topic` is not an existing coordinator topic.

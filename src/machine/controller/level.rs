@@ -6,9 +6,9 @@ use crate::machine::state_codec::{Reader, StateError};
 
 /// A cluster version. Each version includes all features of the lower versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Level(pub u32);
+pub struct ClusterVersion(pub u32);
 
-impl Level {
+impl ClusterVersion {
     /// The cluster version of the first release, and the default if the controller's state does not record one.
     pub const FIRST: Self = Self(1);
     /// Adds transactions, and records the cluster version in the controller's state.
@@ -29,13 +29,13 @@ impl Level {
     }
 }
 
-impl Default for Level {
+impl Default for ClusterVersion {
     fn default() -> Self {
         Self::FIRST
     }
 }
 
-impl fmt::Display for Level {
+impl fmt::Display for ClusterVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }

@@ -6,34 +6,34 @@
 //!
 //! When brokers are declared lost, the state records which partitions have lost their quorum and which replicas survive. Otherwise new brokers could replace the lost ones before recovery, and the partition would appear to have a quorum.
 
-use super::pending_move::PendingMove;
+use super::pending_move::PendingReassignment;
 use super::record::{DirectoryId, Record};
-use super::refusal::{Kind, Refusal};
-use super::state::Controller;
+use super::refusal::{ErrorKind, ControllerError};
+use super::state::ClusterMetadata;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, RaftIndex, ReplicaId};
 
 /// The remaining replicas of a partition that lost its quorum to disk failures.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remaining {
+pub struct RemainingReplicas {
     /// The remaining replicas, including those that are not voters yet.
     pub replicas: Vec<ReplicaId>,
     /// Whether every acknowledged record is guaranteed to be on at least one of these replicas.
     pub has_all: bool,
 }
 
-impl Controller {
+impl ClusterMetadata {
     /// Returns the partitions that have lost their quorum because voters lost their disks and were replaced by empty replicas. Partitions whose brokers an operator has declared lost are returned by [`Controller::without_majority`] instead.
-    pub fn outnumbered(&self) -> impl Iterator<Item = (PartitionId, Remaining)> {
+    pub fn quorum_lost_to_disk_failures(&self) -> impl Iterator<Item = (PartitionId, RemainingReplicas)> {
         let replaced = self.moving.iter().filter(|(_, moving)| !moving.lost_voters.is_empty());
-        replaced.filter_map(|(partition, _)| Some((*partition, self.outnumbered_at(*partition)?)))
+        replaced.filter_map(|(partition, _)| Some((*partition, self.remaining_after_disk_failures(*partition)?)))
     }
 
-    fn outnumbered_at(&self, partition: PartitionId) -> Option<Remaining> {
+    fn remaining_after_disk_failures(&self, partition: PartitionId) -> Option<RemainingReplicas> {
         let moving = self.moving.get(&partition).filter(|_| !self.without_majority.contains_key(&partition))?;
-        let group = self.in_group(partition);
+        let group = self.group_replicas(partition);
         let voters = group.iter().filter(|replica| !moving.adding.contains(replica)).count();
         let is_outnumbered = 0 < voters && voters <= moving.lost_voters.len();
-        is_outnumbered.then_some(Remaining { replicas: group, has_all: voters == moving.lost_voters.len() })
+        is_outnumbered.then_some(RemainingReplicas { replicas: group, has_all: voters == moving.lost_voters.len() })
     }
 
     /// Returns whether an operator has declared `broker` permanently lost, which invalidates the data in its directory.
@@ -44,7 +44,7 @@ impl Controller {
 
     /// Returns whether `directory` belongs to a broker that was declared lost. No broker can join with such a directory.
     #[must_use]
-    pub fn is_given_up(&self, directory: DirectoryId) -> bool {
+    pub fn is_directory_lost(&self, directory: DirectoryId) -> bool {
         self.given_up.contains(&directory)
     }
 
@@ -60,10 +60,10 @@ impl Controller {
     ///
     /// # Errors
     /// Returns [`Kind::UnknownBroker`] if the broker is not registered, or [`Kind::Limit`] if it is running.
-    pub fn decide_give_up(&self, broker: BrokerId, is_alive: bool) -> Result<Vec<Record>, Refusal> {
+    pub fn decide_declare_lost(&self, broker: BrokerId, is_alive: bool) -> Result<Vec<Record>, ControllerError> {
         match self.brokers.contains_key(&broker) {
-            false => Err(Refusal::new(Kind::UnknownBroker, format!("Broker ID {broker} is not currently registered"))),
-            true if is_alive => Err(Refusal::new(Kind::Limit, format!("Broker {broker} is running and cannot be declared lost."))),
+            false => Err(ControllerError::new(ErrorKind::UnknownBroker, format!("Broker ID {broker} is not currently registered"))),
+            true if is_alive => Err(ControllerError::new(ErrorKind::Limit, format!("Broker {broker} is running and cannot be declared lost."))),
             true if self.is_lost(broker) => Ok(Vec::new()),
             true => Ok(vec![Record::BrokerLost { broker }]),
         }
@@ -81,11 +81,11 @@ impl Controller {
     }
 
     /// Returns a partition's surviving replicas if at least half of its voters are permanently lost.
-    fn left_of(&self, partition: PartitionId) -> Option<Vec<ReplicaId>> {
-        let nothing = PendingMove::default();
+    fn survivors_if_quorum_lost(&self, partition: PartitionId) -> Option<Vec<ReplicaId>> {
+        let nothing = PendingReassignment::default();
         let moving = self.moving.get(&partition).unwrap_or(&nothing);
         let is_left = |replica: &ReplicaId| !self.is_lost(replica.broker);
-        let group = self.in_group(partition);
+        let group = self.group_replicas(partition);
         let voters: Vec<ReplicaId> = group.iter().copied().filter(|replica| !moving.adding.contains(replica)).collect();
         let (voting, left) = (voters.len() + moving.lost_voters.len(), voters.iter().copied().filter(is_left).count());
         let is_doomed = left < voting && 2 * left <= voting;
@@ -94,9 +94,9 @@ impl Controller {
 
     /// Returns the records that recover each listed partition from the given replica after a quorum loss. A partition is skipped unless that replica is still one of its survivors.
     #[must_use]
-    pub fn decide_refound(&self, partitions: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
+    pub fn decide_force_recovery(&self, partitions: &[(PartitionId, ReplicaId)]) -> Vec<Record> {
         let is_left = |(partition, old): &&(PartitionId, ReplicaId)| {
-            let outnumbered = || self.outnumbered_at(*partition).map(|left| left.replicas);
+            let outnumbered = || self.remaining_after_disk_failures(*partition).map(|left| left.replicas);
             self.survivors(*partition).map(<[_]>::to_vec).or_else(outnumbered).is_some_and(|left| left.contains(old))
         };
 
@@ -109,7 +109,7 @@ impl Controller {
         refounded.collect()
     }
 
-    pub(super) fn lose_broker(&mut self, broker: BrokerId) -> bool {
+    pub(super) fn mark_broker_lost(&mut self, broker: BrokerId) -> bool {
         let Some(lost) = self.brokers.get_mut(&broker) else { return false };
         if lost.directory != DirectoryId::default() {
             self.given_up.insert(lost.directory);
@@ -119,7 +119,7 @@ impl Controller {
         let all = self.topics.values().flat_map(|topic| {
             (0..).zip(&topic.partitions).map(|(at, _)| PartitionId { topic: topic.id, partition: PartitionIndex(at) })
         });
-        let doomed: Vec<_> = all.filter_map(|partition| Some((partition, self.left_of(partition)?))).collect();
+        let doomed: Vec<_> = all.filter_map(|partition| Some((partition, self.survivors_if_quorum_lost(partition)?))).collect();
         for (partition, left) in doomed {
             // Keep the survivor list of a partition that already awaits recovery, because empty replicas may have replaced lost ones since the list was recorded.
             self.without_majority.entry(partition).or_insert(left);
@@ -129,16 +129,16 @@ impl Controller {
     }
 
     /// Removes a replica that has lost its data from the partition's survivors, so that it is not chosen for recovery.
-    pub(super) fn note_gone(&mut self, partition: PartitionId, replica: ReplicaId) {
+    pub(super) fn remove_survivor(&mut self, partition: PartitionId, replica: ReplicaId) {
         if let Some(left) = self.without_majority.get_mut(&partition) {
             left.retain(|it| *it != replica);
         }
     }
 
     /// Recovers a partition with `new` as its only voter and the other replicas pending addition. If `new` replaces a replica that was being removed, `new` is removed once the others have caught up.
-    pub(super) fn refound(&mut self, partition: PartitionId, old: ReplicaId, new: ReplicaId, at: RaftIndex) -> bool {
+    pub(super) fn force_recovery(&mut self, partition: PartitionId, old: ReplicaId, new: ReplicaId, at: RaftIndex) -> bool {
         let is_new = new.incarnation >= self.next_incarnation && new.incarnation.0 != u64::MAX;
-        if !is_new || new.broker != old.broker || !self.in_group(partition).contains(&old) {
+        if !is_new || new.broker != old.broker || !self.group_replicas(partition).contains(&old) {
             return false;
         }
 
@@ -154,7 +154,7 @@ impl Controller {
         if adding.is_empty() {
             self.moving.remove(&partition);
         } else {
-            self.moving.insert(partition, PendingMove { adding, removing, since: at, ..PendingMove::default() });
+            self.moving.insert(partition, PendingReassignment { adding, removing, since: at, ..PendingReassignment::default() });
         }
         true
     }
@@ -176,8 +176,8 @@ mod tests {
     }
 
     /// Creates a cluster of three brokers. Partition 0 is on all brokers, partition 1 on brokers 1 and 2, and partition 2 on broker 3.
-    fn cluster() -> Controller {
-        let mut controller = Controller::default();
+    fn cluster() -> ClusterMetadata {
+        let mut controller = ClusterMetadata::default();
         for id in 1..=3u8 {
             let broker = Broker { directory: DirectoryId([id; 16]), endpoints: None, controller: None };
             controller.brokers.insert(BrokerId(i32::from(id)), broker);
@@ -192,9 +192,9 @@ mod tests {
         controller
     }
 
-    fn apply(controller: &mut Controller, records: Vec<Record>) {
+    fn apply(controller: &mut ClusterMetadata, records: Vec<Record>) {
         for record in records {
-            assert!(controller.fold(record, RaftIndex(1)));
+            assert!(controller.apply_record(record, RaftIndex(1)));
         }
     }
 
@@ -202,7 +202,7 @@ mod tests {
     fn nothing_is_refounded_unless_an_operator_has_given_brokers_up() {
         let controller = cluster();
         assert_eq!(controller.without_majority().count(), 0);
-        assert!(controller.decide_refound(&[(partition(0), replica(1, 1))]).is_empty());
+        assert!(controller.decide_force_recovery(&[(partition(0), replica(1, 1))]).is_empty());
     }
 
     #[test]
@@ -215,15 +215,15 @@ mod tests {
         let wanted: [(_, &[_]); 3] =
             [(partition(0), &[replica(1, 1)]), (partition(1), &[replica(1, 4)]), (partition(2), &[])];
         assert_eq!(left, wanted);
-        assert!(controller.decide_refound(&[(partition(0), replica(2, 2))]).is_empty(), "the replica is lost");
-        let records = controller.decide_refound(&[(partition(0), replica(1, 1))]);
+        assert!(controller.decide_force_recovery(&[(partition(0), replica(2, 2))]).is_empty(), "the replica is lost");
+        let records = controller.decide_force_recovery(&[(partition(0), replica(1, 1))]);
         apply(&mut controller, records);
         let new = controller.replicas(partition(0)).expect("the partition exists")[0];
         assert_eq!((new.broker, controller.initial_replicas(partition(0))), (BrokerId(1), Some(&[new][..])));
         assert_eq!(controller.survivors(partition(0)), None, "the only voter forms a quorum");
-        assert!(controller.decide_refound(&[(partition(0), new)]).is_empty());
+        assert!(controller.decide_force_recovery(&[(partition(0), new)]).is_empty());
         assert_eq!(
-            controller.pending_move(partition(0)).expect("the other replicas are being added").adding,
+            controller.pending_reassignment(partition(0)).expect("the other replicas are being added").adding,
             [replica(2, 2), replica(3, 3)]
         );
     }
@@ -236,15 +236,15 @@ mod tests {
             controller.decide_replace_replicas(&[(partition(0), replica(2, 2)), (partition(1), replica(2, 5))]);
         apply(&mut controller, records);
         let new = controller.replicas(partition(1)).expect("the partition exists")[1];
-        let left = Remaining { replicas: vec![replica(1, 4), new], has_all: true };
-        assert_eq!(controller.outnumbered().collect::<Vec<_>>(), [(partition(1), left)]);
-        let records = controller.decide_refound(&[(partition(0), replica(1, 1)), (partition(1), replica(1, 4))]);
+        let left = RemainingReplicas { replicas: vec![replica(1, 4), new], has_all: true };
+        assert_eq!(controller.quorum_lost_to_disk_failures().collect::<Vec<_>>(), [(partition(1), left)]);
+        let records = controller.decide_force_recovery(&[(partition(0), replica(1, 1)), (partition(1), replica(1, 4))]);
         assert_eq!(records.len(), 1, "partition 0 still has a quorum");
         apply(&mut controller, records);
         let alone = controller.replicas(partition(1)).expect("the partition exists")[0];
         assert_eq!(controller.initial_replicas(partition(1)), Some(&[alone][..]));
-        assert_eq!(controller.pending_move(partition(1)).expect("the other replica must catch up").adding, [new]);
-        assert_eq!(controller.outnumbered().count(), 0);
+        assert_eq!(controller.pending_reassignment(partition(1)).expect("the other replica must catch up").adding, [new]);
+        assert_eq!(controller.quorum_lost_to_disk_failures().count(), 0);
     }
 
     #[test]
@@ -253,13 +253,13 @@ mod tests {
         let records =
             controller.decide_replace_replicas(&[(partition(0), replica(2, 2)), (partition(0), replica(3, 3))]);
         apply(&mut controller, records);
-        let left: Vec<_> = controller.outnumbered().map(|(id, left)| (id, left.has_all)).collect();
+        let left: Vec<_> = controller.quorum_lost_to_disk_failures().map(|(id, left)| (id, left.has_all)).collect();
         assert_eq!(left, [(partition(0), false)]);
         // Once an operator declares a broker lost, the partition may recover despite the possible data loss.
         let records = vec![Record::BrokerLost { broker: BrokerId(2) }];
         apply(&mut controller, records);
         assert!(controller.survivors(partition(0)).is_some_and(|left| left.contains(&replica(1, 1))));
-        assert_eq!(controller.outnumbered().count(), 0);
+        assert_eq!(controller.quorum_lost_to_disk_failures().count(), 0);
     }
 
     #[test]
@@ -270,20 +270,20 @@ mod tests {
         assert!(joining.has_lost_data);
         apply(&mut controller, joining.records);
         assert!(!controller.is_lost(BrokerId(2)));
-        assert!(controller.is_given_up(DirectoryId([2; 16])) && !controller.is_given_up(DirectoryId([9; 16])));
+        assert!(controller.is_directory_lost(DirectoryId([2; 16])) && !controller.is_directory_lost(DirectoryId([9; 16])));
         let restored =
-            <Controller as crate::machine::Machine>::restore(&crate::machine::Machine::snapshot(&controller));
+            <ClusterMetadata as crate::machine::StateMachine>::restore(&crate::machine::StateMachine::snapshot(&controller));
         assert_eq!(restored.as_ref(), Ok(&controller));
         let replicas = controller.replicas(partition(0)).expect("the partition exists").to_vec();
         assert!(replicas.iter().all(|it| *it != replica(2, 2)), "{replicas:?}");
     }
 
-    fn assert_restored(controller: &Controller) {
-        let restored = <Controller as crate::machine::Machine>::restore(&crate::machine::Machine::snapshot(controller));
+    fn assert_restored(controller: &ClusterMetadata) {
+        let restored = <ClusterMetadata as crate::machine::StateMachine>::restore(&crate::machine::StateMachine::snapshot(controller));
         assert_eq!(restored.as_ref(), Ok(controller));
     }
 
-    fn join(controller: &mut Controller, broker: i32) {
+    fn join(controller: &mut ClusterMetadata, broker: i32) {
         let directory = DirectoryId([0x40 + u8::try_from(broker).expect("small"); 16]);
         let joining = controller.decide_join(BrokerId(broker), directory, &super::super::Endpoints::default());
         assert!(joining.has_lost_data);
@@ -299,7 +299,7 @@ mod tests {
         join(&mut controller, 3);
         assert_eq!(controller.survivors(partition(0)), Some(&[replica(1, 1)][..]));
         assert_restored(&controller);
-        let records = controller.decide_refound(&[(partition(0), replica(1, 1))]);
+        let records = controller.decide_force_recovery(&[(partition(0), replica(1, 1))]);
         apply(&mut controller, records);
         assert_eq!(controller.survivors(partition(0)), None);
         assert_restored(&controller);
@@ -308,12 +308,12 @@ mod tests {
     #[test]
     fn only_a_broker_that_is_known_and_silent_is_given_up_and_only_once() {
         let mut controller = cluster();
-        let refused = |broker, is_alive| cluster().decide_give_up(BrokerId(broker), is_alive).unwrap_err().kind;
-        assert_eq!((refused(9, false), refused(2, true)), (Kind::UnknownBroker, Kind::Limit));
+        let refused = |broker, is_alive| cluster().decide_declare_lost(BrokerId(broker), is_alive).unwrap_err().kind;
+        assert_eq!((refused(9, false), refused(2, true)), (ErrorKind::UnknownBroker, ErrorKind::Limit));
         for broker in [2, 3] {
-            let records = controller.decide_give_up(BrokerId(broker), false).expect("the broker is offline");
+            let records = controller.decide_declare_lost(BrokerId(broker), false).expect("the broker is offline");
             apply(&mut controller, records);
-            assert_eq!(controller.decide_give_up(BrokerId(broker), false), Ok(Vec::new()));
+            assert_eq!(controller.decide_declare_lost(BrokerId(broker), false), Ok(Vec::new()));
         }
         assert_eq!(controller.survivors(partition(0)), Some(&[replica(1, 1)][..]), "two of three voters are lost");
     }
@@ -325,7 +325,7 @@ mod tests {
         assert_eq!(controller.survivors(partition(1)), Some(&[replica(1, 4)][..]));
         join(&mut controller, 1);
         assert_eq!(controller.survivors(partition(1)), Some(&[][..]), "the survivor's disk was replaced");
-        assert!(controller.decide_refound(&[(partition(1), replica(1, 4))]).is_empty());
+        assert!(controller.decide_force_recovery(&[(partition(1), replica(1, 4))]).is_empty());
     }
 
     #[test]
@@ -351,10 +351,10 @@ mod tests {
         let lost = [1, 2, 4, 5, 6].map(|broker| Record::BrokerLost { broker: BrokerId(broker) });
         apply(&mut controller, lost.to_vec());
         assert_eq!(controller.survivors(partition(0)), Some(&[replica(3, 3)][..]));
-        let records = controller.decide_refound(&[(partition(0), replica(3, 3))]);
+        let records = controller.decide_force_recovery(&[(partition(0), replica(3, 3))]);
         apply(&mut controller, records);
         assert_eq!(controller.survivors(partition(0)), None, "the partition is recovered only once");
-        let moving = controller.pending_move(partition(0)).expect("the reassignment is in progress");
+        let moving = controller.pending_reassignment(partition(0)).expect("the reassignment is in progress");
         assert_eq!((moving.adding.as_slice(), moving.removing.len()), (wanted.as_slice(), 1));
         assert_eq!(controller.initial_replicas(partition(0)), Some(moving.removing.as_slice()));
         assert_restored(&controller);

@@ -29,10 +29,10 @@ mod state;
 pub mod topics;
 mod upgrade;
 
-pub use changes::Scope;
-pub use level::Level;
-pub use moves::PendingMove;
+pub use changes::PartitionScope;
+pub use level::ClusterVersion;
+pub use moves::PendingReassignment;
 pub use record::Topic;
 pub use record::{DirectoryId, Endpoints, Record, Resource};
-pub use refusal::{Kind, Refusal};
-pub use state::{Broker, Controller, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX, PRODUCER_ID_BLOCK};
+pub use refusal::{ErrorKind, ControllerError};
+pub use state::{Broker, ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX, PRODUCER_ID_BLOCK};

@@ -5,25 +5,25 @@
 use std::collections::BTreeSet;
 
 use super::names::INTERNAL;
-pub use super::pending_move::PendingMove;
+pub use super::pending_move::PendingReassignment;
 use super::record::{Record, Topic};
-use super::state::Controller;
+use super::state::ClusterMetadata;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, RaftIndex, ReplicaId};
 
 /// The target replication factor of internal topics, reached once the cluster has enough brokers.
 const INTERNAL_REPLICAS: usize = 3;
 /// The maximum number of partitions whose replication factor is increased in one entry.
-const RAISED_MAX: usize = 64;
+const EXPANDED_PARTITIONS_MAX: usize = 64;
 
-impl Controller {
+impl ClusterMetadata {
     /// Returns the pending membership change of a partition, if any.
     #[must_use]
-    pub fn pending_move(&self, partition: PartitionId) -> Option<&PendingMove> {
+    pub fn pending_reassignment(&self, partition: PartitionId) -> Option<&PendingReassignment> {
         self.moving.get(&partition)
     }
 
     /// Iterates over all partitions with a pending membership change.
-    pub fn all_moving(&self) -> impl Iterator<Item = (PartitionId, &PendingMove)> {
+    pub fn pending_reassignments(&self) -> impl Iterator<Item = (PartitionId, &PendingReassignment)> {
         self.moving.iter().map(|(partition, moving)| (*partition, moving))
     }
 
@@ -75,7 +75,7 @@ impl Controller {
             internal().flat_map(|topic: &Topic| (0..).zip(&topic.partitions).map(move |(at, it)| (topic.id, at, it)));
         for (topic, at, replicas) in partitions {
             let partition = PartitionId { topic, partition: PartitionIndex(at) };
-            if replicas.len() >= wanted || self.moving.contains_key(&partition) || records.len() == RAISED_MAX {
+            if replicas.len() >= wanted || self.moving.contains_key(&partition) || records.len() == EXPANDED_PARTITIONS_MAX {
                 continue;
             }
 
@@ -97,13 +97,13 @@ impl Controller {
     }
 
     /// Returns all replicas in a partition's Raft group, including those that are being removed.
-    pub(super) fn in_group(&self, partition: PartitionId) -> Vec<ReplicaId> {
+    pub(super) fn group_replicas(&self, partition: PartitionId) -> Vec<ReplicaId> {
         let removing = self.moving.get(&partition).map(|moving| moving.removing.as_slice()).unwrap_or_default();
         self.replicas(partition).unwrap_or_default().iter().chain(removing).copied().collect()
     }
 
     pub(super) fn change_replicas(&mut self, partition: PartitionId, wanted: Vec<ReplicaId>, at: RaftIndex) -> bool {
-        let present = self.in_group(partition);
+        let present = self.group_replicas(partition);
         let distinct: BTreeSet<BrokerId> = wanted.iter().map(|replica| replica.broker).collect();
         let added: Vec<ReplicaId> = wanted.iter().copied().filter(|replica| !present.contains(replica)).collect();
         let mut next = self.next_incarnation;
@@ -121,7 +121,7 @@ impl Controller {
         let first = self.replicas(partition).expect("the partition has replicas").to_vec();
         let still_added = last.adding.into_iter().filter(|replica| wanted.contains(replica));
         let before = last.original_replicas.unwrap_or_else(|| first.clone());
-        let moving = PendingMove {
+        let moving = PendingReassignment {
             adding: still_added.chain(added).collect(),
             removing: present.into_iter().filter(|replica| !wanted.contains(replica)).collect(),
             lost_voters: last.lost_voters,
@@ -132,7 +132,7 @@ impl Controller {
         self.founders.entry(partition).or_insert(first);
         self.set_replicas(partition, wanted);
         self.next_incarnation = next;
-        if !moving.is_over() {
+        if !moving.is_complete() {
             self.moving.insert(partition, moving);
         }
         true
@@ -144,7 +144,7 @@ impl Controller {
         replicas: &[ReplicaId],
         since: Option<RaftIndex>,
     ) -> bool {
-        let is_meant = |moving: &PendingMove| since.is_none_or(|since| since == moving.since);
+        let is_meant = |moving: &PendingReassignment| since.is_none_or(|since| since == moving.since);
         let fits = self.replicas(partition) == Some(replicas) && self.moving.get(&partition).is_some_and(is_meant);
         if fits {
             // The group has committed a membership change, so it has a quorum and needs no recovery.
@@ -162,13 +162,13 @@ impl Controller {
         if fits {
             moving.since = at;
             moving.lost_voters.push(replica);
-            self.note_gone(partition, replica);
+            self.remove_survivor(partition, replica);
         }
         fits
     }
 
     /// Records that the replica `new` replaces `old` and is not a voter yet.
-    pub(super) fn note_replaced(&mut self, partition: PartitionId, old: ReplicaId, new: ReplicaId, at: RaftIndex) {
+    pub(super) fn record_replacement(&mut self, partition: PartitionId, old: ReplicaId, new: ReplicaId, at: RaftIndex) {
         let moving = self.moving.entry(partition).or_default();
         let count = moving.adding.len();
         moving.adding.retain(|replica| *replica != old);
@@ -183,7 +183,7 @@ impl Controller {
             .filter(|replica| **replica == old)
             .for_each(|replica| *replica = new);
         moving.since = at;
-        self.note_gone(partition, old);
+        self.remove_survivor(partition, old);
     }
 }
 

@@ -3,34 +3,34 @@ use std::collections::BTreeSet;
 use super::super::names::OFFSETS_TOPIC;
 use super::super::record::{decode_entry, encode_entry};
 use super::super::topics::{NewTopic, TopicDefaults};
-use super::super::{Controller, DirectoryId, Endpoints, Record};
+use super::super::{ClusterMetadata, DirectoryId, Endpoints, Record};
 use super::*;
 use crate::ids::{Incarnation, LogId, RaftIndex, Term, TopicId};
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 
 const DEFAULTS: TopicDefaults = TopicDefaults { partitions: 2, replication_factor: 1 };
 const TOPIC: TopicId = TopicId([1; 16]);
 const PARTITION: PartitionId = PartitionId { topic: TOPIC, partition: PartitionIndex(0) };
 
-fn apply(state: &mut Controller, records: &[Record]) {
+fn apply(state: &mut ClusterMetadata, records: &[Record]) {
     let entry = encode_entry(records);
     assert_eq!(decode_entry(&entry).as_deref(), Ok(records));
     state
-        .apply(Committed { id: LogId { term: Term(1), index: RaftIndex(1) }, payload: Payload::Command(&entry) })
+        .apply(CommittedEntry { id: LogId { term: Term(1), index: RaftIndex(1) }, payload: Payload::Command(&entry) })
         .unwrap();
-    assert_eq!(Controller::restore(&state.snapshot()).as_ref(), Ok(&*state), "snapshots include reassignments");
+    assert_eq!(ClusterMetadata::restore(&state.snapshot()).as_ref(), Ok(&*state), "snapshots include reassignments");
 }
 
-fn join(state: &mut Controller, broker: i32) {
+fn join(state: &mut ClusterMetadata, broker: i32) {
     let endpoints = Endpoints { cluster: String::new(), kafka_host: String::new(), kafka_port: 1, rack: String::new() };
     let joining = state.decide_join(BrokerId(broker), DirectoryId([1; 16]), &endpoints);
     apply(state, &joining.records);
 }
 
 /// Creates a cluster of `brokers` brokers with one topic called `name`.
-fn made(name: &str, brokers: i32, replication_factor: i16) -> Controller {
-    let mut state = Controller::default();
-    let founded = state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
+fn cluster_with_topic(name: &str, brokers: i32, replication_factor: i16) -> ClusterMetadata {
+    let mut state = ClusterMetadata::default();
+    let founded = state.decide_bootstrap("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
     apply(&mut state, &founded);
     (2..=brokers).for_each(|broker| join(&mut state, broker));
     let topic = NewTopic { name: name.into(), partitions: 4, replication_factor, id: TOPIC, ..NewTopic::default() };
@@ -39,13 +39,13 @@ fn made(name: &str, brokers: i32, replication_factor: i16) -> Controller {
     state
 }
 
-fn replicas(state: &Controller) -> Vec<ReplicaId> {
+fn replicas(state: &ClusterMetadata) -> Vec<ReplicaId> {
     state.replicas(PARTITION).unwrap().to_vec()
 }
 
 #[test]
 fn internal_topics_get_their_replicas_as_brokers_join() {
-    let mut state = made(OFFSETS_TOPIC, 1, 1);
+    let mut state = cluster_with_topic(OFFSETS_TOPIC, 1, 1);
     assert_eq!(state.decide_replicate_internal(|_| true), []);
     join(&mut state, 2);
     join(&mut state, 3);
@@ -58,7 +58,7 @@ fn internal_topics_get_their_replicas_as_brokers_join() {
         let id = PartitionId { topic: TOPIC, partition: PartitionIndex(partition) };
         let brokers: BTreeSet<_> = state.replicas(id).unwrap().iter().map(|replica| replica.broker).collect();
         assert_eq!(brokers.len(), 3);
-        assert_eq!(state.pending_move(id).unwrap().adding.len(), 2);
+        assert_eq!(state.pending_reassignment(id).unwrap().adding.len(), 2);
     }
     let held = |broker| state.replicas_on(BrokerId(broker)).count();
     assert!([2, 3, 4].iter().all(|broker| (2..=3).contains(&held(*broker))), "the new replicas are spread evenly");
@@ -69,47 +69,47 @@ fn internal_topics_get_their_replicas_as_brokers_join() {
 
 #[test]
 fn other_topics_keep_what_they_were_made_with() {
-    let mut state = made("orders", 1, 1);
+    let mut state = cluster_with_topic("orders", 1, 1);
     join(&mut state, 2);
     assert_eq!(state.decide_replicate_internal(|_| true), []);
 }
 
 #[test]
 fn a_partition_moves_until_its_leader_says_that_it_is_there() {
-    let mut state = made("orders", 4, 2);
+    let mut state = cluster_with_topic("orders", 4, 2);
     let before = replicas(&state);
     let away = [1, 2, 3, 4].map(BrokerId).into_iter().find(|id| before.iter().all(|it| it.broker != *id)).unwrap();
     let new = ReplicaId { broker: away, incarnation: Incarnation(1_000) };
     let wanted = vec![new, before[1]];
     apply(&mut state, &[Record::ReplicasChanged { partition: PARTITION, replicas: wanted.clone() }]);
     let since = RaftIndex(1);
-    let moving = PendingMove {
+    let moving = PendingReassignment {
         adding: vec![new],
         removing: vec![before[0]],
         original_replicas: Some(before.clone()),
         since,
-        ..PendingMove::default()
+        ..PendingReassignment::default()
     };
-    assert_eq!(state.pending_move(PARTITION), Some(&moving));
+    assert_eq!(state.pending_reassignment(PARTITION), Some(&moving));
     let old: BTreeSet<_> = before.iter().copied().collect();
     assert_eq!(state.decide_settled(PARTITION, &old, since), [], "the group has not reached the target");
     // Canceling the reassignment immediately removes the new replica and keeps the one that was being removed.
     let mut cancelled = state.clone();
     apply(&mut cancelled, &[Record::ReplicasChanged { partition: PARTITION, replicas: before.clone() }]);
     let back =
-        PendingMove { adding: vec![], removing: vec![new], original_replicas: None, since, ..PendingMove::default() };
-    assert_eq!(cancelled.pending_move(PARTITION), Some(&back));
+        PendingReassignment { adding: vec![], removing: vec![new], original_replicas: None, since, ..PendingReassignment::default() };
+    assert_eq!(cancelled.pending_reassignment(PARTITION), Some(&back));
     let settled = state.decide_settled(PARTITION, &wanted.iter().copied().collect(), since);
     assert_eq!(settled, [Record::ReplicasSettled { partition: PARTITION, replicas: wanted.clone(), since }]);
     apply(&mut cancelled, &settled);
-    assert!(cancelled.pending_move(PARTITION).is_some(), "the report is for the canceled reassignment");
+    assert!(cancelled.pending_reassignment(PARTITION).is_some(), "the report is for the canceled reassignment");
     apply(&mut state, &settled);
-    assert_eq!((state.pending_move(PARTITION), replicas(&state)), (None, wanted));
+    assert_eq!((state.pending_reassignment(PARTITION), replicas(&state)), (None, wanted));
 }
 
 #[test]
 fn replicas_that_were_handed_out_before_or_share_a_broker_are_not_taken() {
-    let mut state = made("orders", 3, 2);
+    let mut state = cluster_with_topic("orders", 3, 2);
     let before = state.clone();
     let [first, second] = replicas(&state)[..] else { panic!("two replicas") };
     let again = ReplicaId { broker: first.broker, incarnation: Incarnation(2_000) };
@@ -125,35 +125,35 @@ fn replicas_that_were_handed_out_before_or_share_a_broker_are_not_taken() {
 
 #[test]
 fn a_replica_that_has_forgotten_is_on_its_way_until_it_is_filled() {
-    let mut state = made("orders", 3, 3);
+    let mut state = cluster_with_topic("orders", 3, 3);
     let before = replicas(&state);
     let records = state.decide_replace_replicas(&[(PARTITION, before[1])]);
     apply(&mut state, &records);
     let new = replicas(&state)[1];
-    assert_eq!(state.pending_move(PARTITION).unwrap().adding, [new]);
+    assert_eq!(state.pending_reassignment(PARTITION).unwrap().adding, [new]);
     let records = state.decide_replace_replicas(&[(PARTITION, new)]);
     apply(&mut state, &records);
     let newer = replicas(&state)[1];
-    assert_eq!(state.pending_move(PARTITION).unwrap().adding, [newer], "the replacement also lost its data");
-    let alone = made("orders", 1, 1);
+    assert_eq!(state.pending_reassignment(PARTITION).unwrap().adding, [newer], "the replacement also lost its data");
+    let alone = cluster_with_topic("orders", 1, 1);
     let mut state = alone;
     let records = state.decide_replace_replicas(&[(PARTITION, replicas(&state)[0])]);
     apply(&mut state, &records);
-    assert_eq!(state.pending_move(PARTITION), None, "there is no other replica to catch up from");
+    assert_eq!(state.pending_reassignment(PARTITION), None, "there is no other replica to catch up from");
 }
 
 #[test]
 fn a_topic_that_is_deleted_takes_along_what_is_on_its_way() {
-    let mut state = made("orders", 3, 3);
+    let mut state = cluster_with_topic("orders", 3, 3);
     let records = state.decide_replace_replicas(&[(PARTITION, replicas(&state)[0])]);
     apply(&mut state, &records);
     apply(&mut state, &[Record::TopicDeleted { topic: TOPIC }]);
-    assert_eq!(state.all_moving().count(), 0);
+    assert_eq!(state.pending_reassignments().count(), 0);
 }
 
 #[test]
 fn brokers_that_are_away_are_filled_later_if_most_are_there() {
-    let state = made("orders", 3, 1);
+    let state = cluster_with_topic("orders", 3, 1);
     let decide = |away: &[i32], replication_factor| {
         let topic = NewTopic {
             name: "t".into(),

@@ -1,6 +1,6 @@
 //! Topic name validation and the names of internal topics.
 
-use super::refusal::{Kind, Refusal};
+use super::refusal::{ErrorKind, ControllerError};
 
 /// The maximum length of a topic name, in bytes. This matches Kafka, which uses the topic name in file names.
 pub const NAME_BYTES_MAX: usize = 249;
@@ -27,15 +27,15 @@ pub fn is_internal(name: &str) -> bool {
 ///
 /// # Errors
 /// Returns [`Kind::InvalidTopic`] for an illegal name, or [`Kind::InvalidRequest`] for the reserved name `__cluster_metadata`.
-pub fn check_name(name: &str) -> Result<(), Refusal> {
-    let invalid = |why: &str| Err(Refusal::new(Kind::InvalidTopic, format!("Topic name is invalid: {why}")));
+pub fn check_name(name: &str) -> Result<(), ControllerError> {
+    let invalid = |why: &str| Err(ControllerError::new(ErrorKind::InvalidTopic, format!("Topic name is invalid: {why}")));
     match name {
         "" => invalid("the empty string is not allowed"),
         "." => invalid("'.' is not allowed"),
         ".." => invalid("'..' is not allowed"),
         CLUSTER_METADATA => {
             let message = format!("Creation of internal topic {CLUSTER_METADATA} is prohibited.");
-            Err(Refusal::new(Kind::InvalidRequest, message))
+            Err(ControllerError::new(ErrorKind::InvalidRequest, message))
         }
         // Kafka limits the number of characters. In a legal name, every character is one byte.
         name if name.encode_utf16().count() > NAME_BYTES_MAX => {

@@ -6,7 +6,7 @@ use crate::machine::state_codec::{Reader, StateError, Writer};
 
 /// The membership changes that a partition's Raft group has yet to complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PendingMove {
+pub struct PendingReassignment {
     /// The target replicas that are not voters yet.
     pub adding: Vec<ReplicaId>,
     /// The replicas that are being removed and may still vote.
@@ -19,8 +19,8 @@ pub struct PendingMove {
     pub since: RaftIndex,
 }
 
-impl PendingMove {
-    pub(super) fn is_over(&self) -> bool {
+impl PendingReassignment {
+    pub(super) fn is_complete(&self) -> bool {
         self.adding.is_empty() && self.removing.is_empty()
     }
 

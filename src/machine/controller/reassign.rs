@@ -1,8 +1,8 @@
 //! Decides partition reassignments that clients request (KIP-455).
 
 use super::record::Record;
-use super::refusal::{Kind, Refusal};
-use super::state::Controller;
+use super::refusal::{ErrorKind, ControllerError};
+use super::state::ClusterMetadata;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, ReplicaId};
 
 /// A client's request to reassign one partition.
@@ -18,7 +18,7 @@ pub struct ReassignmentRequest {
 
 /// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reassigning {
+pub struct OngoingReassignment {
     /// All brokers that host a replica, including those whose replica is being removed.
     pub replicas: Vec<BrokerId>,
     /// The brokers that are gaining a replica.
@@ -27,14 +27,14 @@ pub struct Reassigning {
     pub removing: Vec<BrokerId>,
 }
 
-impl Controller {
+impl ClusterMetadata {
     /// Decides each requested reassignment independently. The result is `Ok(None)` for a partition that already has the requested replicas. `may_resize` allows the replication factor to change.
     #[must_use]
     pub fn decide_reassign(
         &self,
         request: &[ReassignmentRequest],
         may_resize: bool,
-    ) -> Vec<Result<Option<Record>, Refusal>> {
+    ) -> Vec<Result<Option<Record>, ControllerError>> {
         let mut next = self.next_incarnation;
         let decide = |reassignment: &ReassignmentRequest| {
             let partition = self.find_partition(&reassignment.topic, reassignment.partition)?;
@@ -46,7 +46,7 @@ impl Controller {
                 None => self.brokers_before(partition)?,
             };
 
-            let present = self.in_group(partition);
+            let present = self.group_replicas(partition);
             let replicas = brokers.into_iter().map(|broker| {
                 present.iter().find(|replica| replica.broker == broker).copied().unwrap_or_else(|| {
                     let incarnation = next;
@@ -65,8 +65,8 @@ impl Controller {
     ///
     /// # Errors
     /// Returns [`Kind::UnknownTopic`] if the topic or the partition does not exist.
-    pub fn find_partition(&self, topic: &str, partition: i32) -> Result<PartitionId, Refusal> {
-        let unknown = |what: String| Refusal::new(Kind::UnknownTopic, format!("Unable to find {what}."));
+    pub fn find_partition(&self, topic: &str, partition: i32) -> Result<PartitionId, ControllerError> {
+        let unknown = |what: String| ControllerError::new(ErrorKind::UnknownTopic, format!("Unable to find {what}."));
         let found = self.topic(topic).ok_or_else(|| unknown(format!("a topic named {topic}")))?;
         let id = PartitionId { topic: found.id, partition: PartitionIndex(partition) };
         self.replicas(id).map(|_| id).ok_or_else(|| unknown(format!("partition {topic}:{partition}")))
@@ -77,13 +77,13 @@ impl Controller {
         partition: PartitionId,
         brokers: &[BrokerId],
         may_resize: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ControllerError> {
         self.check_assignment(brokers, None)?;
         let present = self.replicas(partition).unwrap_or_default();
         if !may_resize && brokers.len() != present.len() {
             let (from, to) = (present.len(), brokers.len());
             let message = format!("The replication factor is changed from {from} to {to}");
-            return Err(Refusal::new(Kind::InvalidReplicationFactor, message));
+            return Err(ControllerError::new(ErrorKind::InvalidReplicationFactor, message));
         }
 
         let is_new = |broker: &&BrokerId| present.iter().all(|replica| replica.broker != **broker);
@@ -92,27 +92,27 @@ impl Controller {
     }
 
     /// Returns the brokers that hosted a partition before its current reassignment.
-    fn brokers_before(&self, partition: PartitionId) -> Result<Vec<BrokerId>, Refusal> {
+    fn brokers_before(&self, partition: PartitionId) -> Result<Vec<BrokerId>, ControllerError> {
         let before =
-            self.pending_move(partition).and_then(|moving| moving.original_replicas.as_deref()).unwrap_or_default();
+            self.pending_reassignment(partition).and_then(|moving| moving.original_replicas.as_deref()).unwrap_or_default();
         // Skip brokers that have since been removed from the cluster. They no longer hosted a replica when they were removed.
         let brokers: Vec<BrokerId> =
             before.iter().map(|replica| replica.broker).filter(|broker| self.brokers.contains_key(broker)).collect();
         if brokers.is_empty() {
-            return Err(Refusal::new(Kind::NoReassignment, "No partition reassignment is in progress."));
+            return Err(ControllerError::new(ErrorKind::NoReassignment, "No partition reassignment is in progress."));
         }
         Ok(brokers)
     }
 
     /// Returns a partition's ongoing reassignment, if any. Rebuilding a replica does not count as a reassignment.
     #[must_use]
-    pub fn reassigning(&self, partition: PartitionId) -> Option<Reassigning> {
-        let moving = self.pending_move(partition)?;
+    pub fn reassigning(&self, partition: PartitionId) -> Option<OngoingReassignment> {
+        let moving = self.pending_reassignment(partition)?;
         let before = moving.original_replicas.as_ref()?;
         let brokers = |replicas: &mut dyn Iterator<Item = ReplicaId>| replicas.map(|it| it.broker).collect::<Vec<_>>();
         let had = |broker: BrokerId| before.iter().any(|replica| replica.broker == broker);
         let wanted = self.replicas(partition).unwrap_or_default();
-        Some(Reassigning {
+        Some(OngoingReassignment {
             replicas: brokers(&mut self.reported_replicas(partition)),
             adding: brokers(&mut wanted.iter().copied().filter(|replica| !had(replica.broker))),
             removing: brokers(&mut moving.removing.iter().copied()),

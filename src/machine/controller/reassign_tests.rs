@@ -2,24 +2,24 @@ use std::collections::BTreeSet;
 
 use super::super::record::encode_entry;
 use super::super::topics::{NewTopic, TopicDefaults};
-use super::super::{Controller, DirectoryId, Endpoints, Kind, Record};
+use super::super::{ClusterMetadata, DirectoryId, Endpoints, ErrorKind, Record};
 use super::*;
 use crate::ids::{Incarnation, LogId, RaftIndex, Term, TopicId};
-use crate::machine::{Committed, Machine, Payload};
+use crate::machine::{CommittedEntry, StateMachine, Payload};
 
 const TOPIC: TopicId = TopicId([1; 16]);
 const PARTITION: PartitionId = PartitionId { topic: TOPIC, partition: PartitionIndex(0) };
 
 struct Cluster {
-    state: Controller,
+    state: ClusterMetadata,
     index: u64,
 }
 
 impl Cluster {
     /// Creates a four-broker cluster with a single-partition topic whose replicas are on `brokers`.
     fn with(brokers: &[i32]) -> Self {
-        let mut cluster = Self { state: Controller::default(), index: 1 };
-        let founded = cluster.state.decide_found("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
+        let mut cluster = Self { state: ClusterMetadata::default(), index: 1 };
+        let founded = cluster.state.decide_bootstrap("cluster", BrokerId(1), DirectoryId([1; 16])).unwrap();
         cluster.apply(&founded);
         (1..=4).for_each(|broker| cluster.join(broker, 1));
         let assignments = vec![(0, brokers.iter().copied().map(BrokerId).collect())];
@@ -41,8 +41,8 @@ impl Cluster {
         self.index += 1;
         let id = LogId { term: Term(1), index: RaftIndex(self.index) };
         let entry = encode_entry(records);
-        self.state.apply(Committed { id, payload: Payload::Command(&entry) }).unwrap();
-        assert_eq!(Controller::restore(&self.state.snapshot()).as_ref(), Ok(&self.state));
+        self.state.apply(CommittedEntry { id, payload: Payload::Command(&entry) }).unwrap();
+        assert_eq!(ClusterMetadata::restore(&self.state.snapshot()).as_ref(), Ok(&self.state));
     }
 
     fn join(&mut self, broker: i32, directory: u8) {
@@ -50,7 +50,7 @@ impl Cluster {
         self.apply(&joining.records);
     }
 
-    fn decide(&self, brokers: Option<&[i32]>, may_resize: bool) -> Result<Option<Record>, Refusal> {
+    fn decide(&self, brokers: Option<&[i32]>, may_resize: bool) -> Result<Option<Record>, ControllerError> {
         let brokers = brokers.map(|brokers| brokers.iter().copied().map(BrokerId).collect());
         let request = ReassignmentRequest { topic: "orders".into(), partition: 0, brokers };
         self.state.decide_reassign(&[request], may_resize).remove(0)
@@ -76,7 +76,7 @@ impl Cluster {
     }
 
     fn settled(&self) -> Vec<Record> {
-        let since = self.state.pending_move(PARTITION).unwrap().since;
+        let since = self.state.pending_reassignment(PARTITION).unwrap().since;
         self.state.decide_settled(PARTITION, &self.replicas().into_iter().collect::<BTreeSet<_>>(), since)
     }
 }
@@ -107,7 +107,7 @@ fn another_order_needs_no_move() {
 fn the_number_of_replicas_changes_if_it_may() {
     let mut cluster = Cluster::with(&[1]);
     let refused = cluster.decide(Some(&[1, 2]), false).unwrap_err();
-    assert_eq!(refused.kind, Kind::InvalidReplicationFactor);
+    assert_eq!(refused.kind, ErrorKind::InvalidReplicationFactor);
     assert_eq!(cluster.decide(Some(&[2]), false).map(|record| record.is_some()), Ok(true));
     cluster.reassign(Some(&[1, 2, 3]));
     assert_eq!(cluster.shown(), Some((vec![1, 2, 3], vec![2, 3], vec![])));
@@ -120,16 +120,16 @@ fn the_number_of_replicas_changes_if_it_may() {
 #[test]
 fn what_is_called_off_goes_back_to_where_it_was() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    assert_eq!(cluster.decide(None, true).unwrap_err().kind, Kind::NoReassignment);
+    assert_eq!(cluster.decide(None, true).unwrap_err().kind, ErrorKind::NoReassignment);
     let before = cluster.replicas();
     cluster.reassign(Some(&[4, 3]));
     cluster.reassign(Some(&[4, 2]));
     cluster.reassign(None);
     assert_eq!(cluster.replicas(), before);
     assert_eq!(cluster.shown(), None);
-    let moving = cluster.state.pending_move(PARTITION).unwrap();
+    let moving = cluster.state.pending_reassignment(PARTITION).unwrap();
     assert_eq!(moving.removing.iter().map(|it| it.broker.0).collect::<Vec<_>>(), [4], "the removal is pending");
-    assert_eq!(cluster.decide(None, true).unwrap_err().kind, Kind::NoReassignment);
+    assert_eq!(cluster.decide(None, true).unwrap_err().kind, ErrorKind::NoReassignment);
 }
 
 /// A leader's completion report for an earlier reassignment must not complete a later reassignment to the same replicas.
@@ -145,7 +145,7 @@ fn a_report_of_an_earlier_wish_does_not_end_a_later_one() {
     assert!(cluster.shown().is_some(), "broker 1 must keep its replica until broker 2 has caught up");
     let settled = cluster.settled();
     cluster.apply(&settled);
-    assert_eq!(cluster.state.pending_move(PARTITION), None);
+    assert_eq!(cluster.state.pending_reassignment(PARTITION), None);
 }
 
 #[test]
@@ -167,8 +167,8 @@ fn what_cannot_be_is_refused_partition_by_partition() {
     ];
     let kinds = cluster.state.decide_reassign(&request, true).into_iter().map(|it| it.map_err(|refused| refused.kind));
     let kinds: Vec<_> = kinds.collect();
-    let assignment = || Err(Kind::InvalidReplicaAssignment);
-    let unknown = || Err(Kind::UnknownTopic);
+    let assignment = || Err(ErrorKind::InvalidReplicaAssignment);
+    let unknown = || Err(ErrorKind::UnknownTopic);
     assert_eq!(kinds[..6], [unknown(), unknown(), unknown(), assignment(), assignment(), assignment()]);
     assert!(kinds[6].is_ok());
 }
@@ -189,16 +189,16 @@ fn a_replica_that_was_to_go_and_has_forgotten_is_dropped() {
     cluster.reassign(None);
     assert_eq!(cluster.wanted(), [1, 2, 3]);
     assert!(cluster.replicas()[0].incarnation > first.incarnation);
-    assert_eq!(cluster.state.pending_move(PARTITION).unwrap().adding, [cluster.replicas()[0]]);
+    assert_eq!(cluster.state.pending_reassignment(PARTITION).unwrap().adding, [cluster.replicas()[0]]);
 }
 
 #[test]
 fn a_rebuilt_replica_is_no_reassignment() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.join(2, 9);
-    assert!(cluster.state.pending_move(PARTITION).is_some());
+    assert!(cluster.state.pending_reassignment(PARTITION).is_some());
     assert_eq!(cluster.shown(), None);
-    assert_eq!(cluster.decide(None, true).unwrap_err().kind, Kind::NoReassignment);
+    assert_eq!(cluster.decide(None, true).unwrap_err().kind, ErrorKind::NoReassignment);
     assert_eq!(cluster.state.holders(PARTITION), [1, 3].map(BrokerId));
     cluster.reassign(Some(&[1, 2, 4]));
     assert_eq!(cluster.shown(), Some((vec![1, 2, 4, 3], vec![4], vec![3])));

@@ -6,7 +6,7 @@ use super::scope::Span;
 use crate::ids::RaftIndex;
 
 /// The maximum number of changes in the history. This many topics can be created while a broker is still opening earlier ones, without forcing a full scan.
-pub(super) const REMEMBERED_MAX: usize = 4096;
+pub(super) const HISTORY_MAX: usize = 4096;
 
 /// The partitions and topic that one record changed.
 #[derive(Clone, Debug)]
@@ -42,9 +42,9 @@ impl Changes {
         Self { forgotten: version, ..Self::default() }
     }
 
-    pub(super) fn note(&mut self, change: Change) {
+    pub(super) fn push(&mut self, change: Change) {
         self.latest.push_back(change);
-        if self.latest.len() > REMEMBERED_MAX {
+        if self.latest.len() > HISTORY_MAX {
             self.forgotten = self.latest.pop_front().map_or(self.forgotten, |oldest| oldest.at);
         }
     }

@@ -4,13 +4,13 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::level::Level;
+use super::level::ClusterVersion;
 use crate::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, TopicId};
 use crate::machine::access;
 use crate::machine::state_codec::{Reader, StateError, Writer};
 use crate::machine::topic_config::Values;
 
-const CLUSTER_FOUNDED: u8 = 1;
+const CLUSTER_BOOTSTRAPPED: u8 = 1;
 const BROKER_JOINED: u8 = 2;
 const TOPIC_CREATED: u8 = 3;
 const TOPIC_DELETED: u8 = 4;
@@ -194,7 +194,7 @@ pub enum Record {
     /// The cluster version was raised. Brokers may now use its features, and older releases can no longer open their data directories.
     LevelRaised {
         /// The new cluster version.
-        level: Level,
+        level: ClusterVersion,
     },
     /// A partition that lost its quorum was recovered from one replica's log. That replica gets a new incarnation and is initially the only voter.
     ReplicaRefounded {
@@ -206,7 +206,7 @@ pub enum Record {
         new: ReplicaId,
     },
     /// Users, ACLs, quotas or listeners have changed.
-    Access(access::Change),
+    Access(access::AccessChange),
 }
 
 /// Encodes records as a single log entry, so that they take effect atomically.
@@ -236,15 +236,15 @@ impl Record {
     fn write(&self, out: &mut Writer) {
         match self {
             Self::ClusterFounded { cluster_id } => {
-                out.u8(CLUSTER_FOUNDED);
+                out.u8(CLUSTER_BOOTSTRAPPED);
                 out.text(cluster_id);
             }
             Self::BrokerJoined { broker, directory } => {
-                write_about_broker(out, BROKER_JOINED, *broker);
+                write_broker_record(out, BROKER_JOINED, *broker);
                 out.raw(&directory.0);
             }
             Self::BrokerDescribed { broker, endpoints } => {
-                write_about_broker(out, BROKER_DESCRIBED, *broker);
+                write_broker_record(out, BROKER_DESCRIBED, *broker);
                 write_endpoints(out, endpoints);
             }
             Self::ControllerReplica { replica } => {
@@ -294,8 +294,8 @@ impl Record {
                 write_partition(out, *partition);
                 write_replica(out, *replica);
             }
-            Self::BrokerRemoved { broker } => write_about_broker(out, BROKER_REMOVED, *broker),
-            Self::BrokerLost { broker } => write_about_broker(out, BROKER_LOST, *broker),
+            Self::BrokerRemoved { broker } => write_broker_record(out, BROKER_REMOVED, *broker),
+            Self::BrokerLost { broker } => write_broker_record(out, BROKER_LOST, *broker),
             Self::LevelRaised { level } => write_level(out, *level),
             Self::Access(change) => write_access(out, change),
             Self::ReplicaRefounded { partition, old, new } => {
@@ -306,7 +306,7 @@ impl Record {
 
     fn read(from: &mut Reader<'_>) -> Result<Self, StateError> {
         Ok(match from.u8("record")? {
-            CLUSTER_FOUNDED => Self::ClusterFounded { cluster_id: from.text("cluster id")?.to_owned() },
+            CLUSTER_BOOTSTRAPPED => Self::ClusterFounded { cluster_id: from.text("cluster id")?.to_owned() },
             BROKER_JOINED => Self::BrokerJoined {
                 broker: BrokerId(from.i32("broker id")?),
                 directory: DirectoryId(from.array("directory id")?),
@@ -354,8 +354,8 @@ impl Record {
             },
             REPLICA_DROPPED => Self::ReplicaDropped { partition: read_partition(from)?, replica: read_replica(from)? },
             BROKER_REMOVED => Self::BrokerRemoved { broker: BrokerId(from.i32("broker id")?) },
-            LEVEL_RAISED => Self::LevelRaised { level: Level::read(from)? },
-            ACCESS => Self::Access(access::Change::read(from)?),
+            LEVEL_RAISED => Self::LevelRaised { level: ClusterVersion::read(from)? },
+            ACCESS => Self::Access(access::AccessChange::read(from)?),
             BROKER_LOST => Self::BrokerLost { broker: BrokerId(from.i32("broker id")?) },
             REPLICA_REFOUNDED => Self::ReplicaRefounded {
                 partition: read_partition(from)?,
@@ -367,12 +367,12 @@ impl Record {
     }
 }
 
-fn write_level(out: &mut Writer, level: Level) {
+fn write_level(out: &mut Writer, level: ClusterVersion) {
     out.u8(LEVEL_RAISED);
     out.u64(level.0.into());
 }
 
-fn write_access(out: &mut Writer, change: &access::Change) {
+fn write_access(out: &mut Writer, change: &access::AccessChange) {
     out.u8(ACCESS);
     change.write(out);
 }
@@ -384,7 +384,7 @@ fn write_swap(out: &mut Writer, tag: u8, partition: PartitionId, old: ReplicaId,
     write_replica(out, new);
 }
 
-fn write_about_broker(out: &mut Writer, tag: u8, broker: BrokerId) {
+fn write_broker_record(out: &mut Writer, tag: u8, broker: BrokerId) {
     out.u8(tag);
     out.i32(broker.0);
 }

@@ -2,7 +2,7 @@
 
 /// The kinds of controller errors. Each variant documents the Kafka error code that it maps to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ErrorKind {
     /// `INVALID_TOPIC_EXCEPTION`.
     InvalidTopic,
     /// `TOPIC_ALREADY_EXISTS`.
@@ -34,19 +34,19 @@ pub enum Kind {
 /// The error with which the controller rejects a request or one item of a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct ControllerError {
     /// The error kind, which determines the Kafka error code.
-    pub kind: Kind,
+    pub kind: ErrorKind,
     /// The human-readable reason, using Kafka's message where one exists.
     pub message: String,
 }
 
-impl Refusal {
-    pub(super) fn new(kind: Kind, message: impl Into<String>) -> Self {
+impl ControllerError {
+    pub(super) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into() }
     }
 
     pub(super) fn unknown_topic() -> Self {
-        Self::new(Kind::UnknownTopic, "This server does not host this topic-partition.")
+        Self::new(ErrorKind::UnknownTopic, "This server does not host this topic-partition.")
     }
 }

@@ -20,12 +20,12 @@ pub(super) const fn from(topic: TopicId, first: PartitionIndex) -> Span {
 
 /// A set of partitions to process. The set may include partitions that do not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scope(
+pub struct PartitionScope(
     /// The ranges, sorted and non-overlapping.
     pub(super) Vec<Span>,
 );
 
-impl Scope {
+impl PartitionScope {
     /// Returns the scope that covers all partitions.
     #[must_use]
     pub fn all() -> Self {

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::level::Level;
+use super::level::ClusterVersion;
 use super::names::collision_key;
-use super::pending_move::PendingMove;
+use super::pending_move::PendingReassignment;
 use super::recent_changes;
 use super::record::{self, DirectoryId, Endpoints, Record, Resource, Topic};
-use super::scope::Scope;
+use super::scope::PartitionScope;
 use crate::ids::{BrokerId, Incarnation, PartitionId, PartitionIndex, ProducerId, RaftIndex, ReplicaId, TopicId};
 use crate::machine::access::Access;
 use crate::machine::state_codec::{Reader, StateError, Writer};
 use crate::machine::topic_config::Values;
-use crate::machine::{Committed, Machine, MachineError, Payload};
+use crate::machine::{CommittedEntry, StateMachine, MachineError, Payload};
 use crate::sync::order;
 
 /// The snapshot format of cluster version 1.
@@ -44,7 +44,7 @@ pub struct Broker {
 
 /// The controller's state machine, which holds the cluster metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Controller {
+pub struct ClusterMetadata {
     pub(super) cluster_id: Option<String>,
     pub(super) brokers: BTreeMap<BrokerId, Broker>,
     pub(super) topics: BTreeMap<TopicId, Topic>,
@@ -61,17 +61,17 @@ pub struct Controller {
     version: RaftIndex,
     /// The initial replicas of each partition whose replica set has changed since it was created.
     pub(super) founders: BTreeMap<PartitionId, Vec<ReplicaId>>,
-    pub(super) moving: BTreeMap<PartitionId, PendingMove>,
+    pub(super) moving: BTreeMap<PartitionId, PendingReassignment>,
     /// The data directories of brokers that were declared lost. No broker can join with one of these directories.
     pub(super) given_up: BTreeSet<DirectoryId>,
     /// The partitions that await recovery after their majority was declared lost, each with its surviving replicas.
     pub(super) without_majority: BTreeMap<PartitionId, Vec<ReplicaId>>,
-    pub(super) level: Level,
+    pub(super) level: ClusterVersion,
     pub(super) access: Access,
     pub(super) changes: recent_changes::Changes,
 }
 
-impl Controller {
+impl ClusterMetadata {
     /// Returns the cluster ID, or `None` before the cluster is bootstrapped.
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
@@ -178,7 +178,7 @@ impl Controller {
     }
 
     /// Applies one record of the entry at index `at`. Returns `false` if the record was skipped as invalid in the current state.
-    pub(super) fn fold(&mut self, record: Record, at: RaftIndex) -> bool {
+    pub(super) fn apply_record(&mut self, record: Record, at: RaftIndex) -> bool {
         match record {
             Record::ClusterFounded { cluster_id } => {
                 let fits = self.cluster_id.is_none();
@@ -228,15 +228,15 @@ impl Controller {
             }
             Record::ReplicaDropped { partition, replica } => self.drop_replica(partition, replica, at),
             Record::BrokerRemoved { broker } => self.remove_broker(broker),
-            Record::BrokerLost { broker } => self.lose_broker(broker),
-            Record::LevelRaised { level } => self.raise_level(level),
+            Record::BrokerLost { broker } => self.mark_broker_lost(broker),
+            Record::LevelRaised { level } => self.raise_cluster_version(level),
             // Skip the change, because the snapshot format of a lower cluster version cannot store it.
-            Record::Access(_) if self.level < Level::SECURITY => false,
+            Record::Access(_) if self.level < ClusterVersion::SECURITY => false,
             Record::Access(change) => {
                 self.access.apply(change);
                 true
             }
-            Record::ReplicaRefounded { partition, old, new } => self.refound(partition, old, new, at),
+            Record::ReplicaRefounded { partition, old, new } => self.force_recovery(partition, old, new, at),
         }
     }
 
@@ -258,12 +258,12 @@ impl Controller {
         {
             return false;
         }
-        if topic.partitions.is_empty() || !self.take_incarnations(&topic.partitions) {
+        if topic.partitions.is_empty() || !self.allocate_incarnations(&topic.partitions) {
             return false;
         }
 
         self.partitions += topic.partitions.len();
-        self.count_held(topic.partitions.iter().flatten(), true);
+        self.update_replica_counts(topic.partitions.iter().flatten(), true);
         self.names.insert(topic.name.clone(), topic.id);
         self.collision_keys.insert(folded, topic.id);
         self.topics.insert(topic.id, topic);
@@ -272,12 +272,12 @@ impl Controller {
 
     fn remove_topic(&mut self, id: TopicId) -> bool {
         let Some(topic) = self.topics.remove(&id) else { return false };
-        let scope = Scope::topic(id);
+        let scope = PartitionScope::topic(id);
         scope.take_from(&mut self.founders);
         scope.take_from(&mut self.moving);
         scope.take_from(&mut self.without_majority);
         self.partitions -= topic.partitions.len();
-        self.count_held(topic.partitions.iter().flatten(), false);
+        self.update_replica_counts(topic.partitions.iter().flatten(), false);
         self.names.remove(&topic.name);
         self.collision_keys.remove(&collision_key(&topic.name));
         true
@@ -285,11 +285,11 @@ impl Controller {
 
     fn add_partitions(&mut self, id: TopicId, first: PartitionIndex, added: Vec<Vec<ReplicaId>>) -> bool {
         let present = self.topics.get(&id).map(|topic| topic.partitions.len());
-        if present.is_none() || usize::try_from(first.0).ok() != present || !self.take_incarnations(&added) {
+        if present.is_none() || usize::try_from(first.0).ok() != present || !self.allocate_incarnations(&added) {
             return false;
         }
         self.partitions += added.len();
-        self.count_held(added.iter().flatten(), true);
+        self.update_replica_counts(added.iter().flatten(), true);
         self.topics.get_mut(&id).expect("looked up above").partitions.extend(added);
         true
     }
@@ -311,7 +311,7 @@ impl Controller {
             // There is no other replica to catch up from, so the partition restarts empty.
             self.without_majority.remove(&partition);
         } else {
-            self.note_replaced(partition, old, new, at);
+            self.record_replacement(partition, old, new, at);
         }
         true
     }
@@ -321,13 +321,13 @@ impl Controller {
         let topic = self.topics.get_mut(&partition.topic);
         if let Some(place) = topic.and_then(|topic| topic.partitions.get_mut(at?)) {
             let before = std::mem::replace(place, replicas.clone());
-            self.count_held(&replicas, true);
-            self.count_held(&before, false);
+            self.update_replica_counts(&replicas, true);
+            self.update_replica_counts(&before, false);
         }
     }
 
     /// Marks the incarnations of new replicas as allocated. Returns `false` and changes nothing if an incarnation was already allocated, a partition lists a broker twice, or a partition has no replicas.
-    fn take_incarnations(&mut self, partitions: &[Vec<ReplicaId>]) -> bool {
+    fn allocate_incarnations(&mut self, partitions: &[Vec<ReplicaId>]) -> bool {
         let mut next = self.next_incarnation;
         for replicas in partitions {
             let distinct: BTreeSet<_> = replicas.iter().map(|replica| replica.broker).collect();
@@ -396,7 +396,7 @@ impl Controller {
         for _ in 0..from.count(record::TOPIC_BYTES_MIN, "topics")? {
             let topic = record::read_topic(from)?;
             state.partitions += topic.partitions.len();
-            state.count_held(topic.partitions.iter().flatten(), true);
+            state.update_replica_counts(topic.partitions.iter().flatten(), true);
             let folded = state.collision_keys.insert(collision_key(&topic.name), topic.id);
             let named = state.names.insert(topic.name.clone(), topic.id);
             if folded.is_some() || named.is_some() || state.topics.insert(topic.id, topic).is_some() {
@@ -413,7 +413,7 @@ impl Controller {
         let moving = if version >= 2 { from.count(28, "pending reassignments")? } else { 0 };
         for _ in 0..moving {
             let partition = record::read_partition(from)?;
-            state.moving.insert(partition, PendingMove::read(from, version)?);
+            state.moving.insert(partition, PendingReassignment::read(from, version)?);
         }
 
         state.next_producer_id = ProducerId(from.i64("next producer id")?);
@@ -440,7 +440,7 @@ impl Controller {
         }
 
         if version >= LEVEL_SNAPSHOT_VERSION {
-            self.level = Level::read(from)?;
+            self.level = ClusterVersion::read(from)?;
         }
         if version >= ACCESS_SNAPSHOT_VERSION {
             self.access = Access::read(from)?;
@@ -449,18 +449,18 @@ impl Controller {
     }
 }
 
-impl Machine for Controller {
+impl StateMachine for ClusterMetadata {
     type Lock = order::Controller;
 
-    fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError> {
+    fn apply(&mut self, entry: CommittedEntry<'_>) -> Result<(), MachineError> {
         match entry.payload {
             Payload::Blank => {}
             Payload::Records { .. } => return Err(MachineError::Records),
             Payload::Command(bytes) => {
                 // Decode all records before applying any, so that a decoding error leaves the state unchanged.
                 for record in record::decode_entry(bytes).map_err(MachineError::Command)? {
-                    self.note(&record, entry.id.index);
-                    self.fold(record, entry.id.index);
+                    self.track_change(&record, entry.id.index);
+                    self.apply_record(record, entry.id.index);
                 }
                 self.version = entry.id.index;
             }
@@ -470,8 +470,8 @@ impl Machine for Controller {
 
     fn snapshot(&self) -> Bytes {
         let version = match self.level {
-            level if level >= Level::SECURITY => ACCESS_SNAPSHOT_VERSION,
-            level if level > Level::FIRST => LEVEL_SNAPSHOT_VERSION,
+            level if level >= ClusterVersion::SECURITY => ACCESS_SNAPSHOT_VERSION,
+            level if level > ClusterVersion::FIRST => LEVEL_SNAPSHOT_VERSION,
             _ => SNAPSHOT_VERSION,
         };
         let mut out = Writer::tagged(version);

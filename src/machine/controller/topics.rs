@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::names::{TRANSACTIONS_TOPIC, check_name, collision_key};
 use super::placement::spread;
 use super::record::{Record, Topic};
-use super::refusal::{Kind, Refusal};
-use super::state::{Controller, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX};
+use super::refusal::{ErrorKind, ControllerError};
+use super::state::{ClusterMetadata, PARTITIONS_MAX, PARTITIONS_PER_REQUEST_MAX};
 use crate::ids::{BrokerId, Incarnation, PartitionIndex, ReplicaId, TopicId};
 use crate::machine::topic_config::{self, Values};
 
@@ -51,7 +51,7 @@ pub struct CreatedTopic {
 
 /// A client's request to add partitions to a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MorePartitions {
+pub struct NewPartitions {
     /// The topic name.
     pub name: String,
     /// The new total number of partitions.
@@ -64,14 +64,14 @@ pub struct MorePartitions {
 
 /// The incarnations, partitions and names that earlier topics in the same request have reserved.
 #[derive(Default)]
-struct Taken {
+struct RequestAllocations {
     incarnations: u64,
     partitions: usize,
     /// The reserved topic names, keyed by collision key.
     names: BTreeMap<String, String>,
 }
 
-impl Controller {
+impl ClusterMetadata {
     /// Decides each topic of a `CreateTopics` request separately and returns the results in request order. Each decision takes the earlier topics of the request into account. If a name appears twice, both occurrences are rejected.
     #[must_use]
     pub fn decide_create_topics(
@@ -79,21 +79,21 @@ impl Controller {
         request: &[NewTopic],
         defaults: TopicDefaults,
         is_alive: &dyn Fn(BrokerId) -> bool,
-    ) -> Vec<Result<CreatedTopic, Refusal>> {
+    ) -> Vec<Result<CreatedTopic, ControllerError>> {
         let asked = request.iter().map(|topic| match topic.assignments.len() {
             0 => usize::try_from(topic.partitions).unwrap_or(1),
             manual => manual,
         });
         if asked.fold(0, usize::saturating_add) > PARTITIONS_PER_REQUEST_MAX {
-            let refusal = Refusal::new(Kind::Limit, "Excessively large number of partitions per request.");
+            let refusal = ControllerError::new(ErrorKind::Limit, "Excessively large number of partitions per request.");
             return vec![Err(refusal); request.len()];
         }
 
         let twice = repeated(request.iter().map(|topic| topic.name.as_str()));
-        let mut taken = Taken::default();
+        let mut taken = RequestAllocations::default();
         let decide = |topic: &NewTopic| {
             if twice.contains(topic.name.as_str()) {
-                return Err(Refusal::new(Kind::InvalidRequest, "Duplicate topic name."));
+                return Err(ControllerError::new(ErrorKind::InvalidRequest, "Duplicate topic name."));
             }
             self.decide_create_topic(topic, defaults, is_alive, &mut taken)
         };
@@ -105,8 +105,8 @@ impl Controller {
         new: &NewTopic,
         defaults: TopicDefaults,
         is_alive: &dyn Fn(BrokerId) -> bool,
-        taken: &mut Taken,
-    ) -> Result<CreatedTopic, Refusal> {
+        taken: &mut RequestAllocations,
+    ) -> Result<CreatedTopic, ControllerError> {
         assert_ne!(new.id, TopicId::ZERO, "the caller must generate the topic ID");
         check_name(&new.name)?;
         self.check_name_is_free(&new.name, taken)?;
@@ -126,18 +126,18 @@ impl Controller {
         Ok(CreatedTopic { record, partitions: count, replication_factor })
     }
 
-    fn check_name_is_free(&self, name: &str, taken: &Taken) -> Result<(), Refusal> {
+    fn check_name_is_free(&self, name: &str, taken: &RequestAllocations) -> Result<(), ControllerError> {
         let folded = collision_key(name);
         let present =
             self.collision_keys.get(&folded).map(|id| &self.topics[id].name).or_else(|| taken.names.get(&folded));
         match present {
             None => Ok(()),
             Some(present) if present == name => {
-                Err(Refusal::new(Kind::TopicExists, format!("Topic '{name}' already exists.")))
+                Err(ControllerError::new(ErrorKind::TopicExists, format!("Topic '{name}' already exists.")))
             }
             Some(present) => {
                 let message = format!("Topic '{name}' collides with existing topic: {present}");
-                Err(Refusal::new(Kind::InvalidTopic, message))
+                Err(ControllerError::new(ErrorKind::InvalidTopic, message))
             }
         }
     }
@@ -148,14 +148,14 @@ impl Controller {
         new: &NewTopic,
         defaults: TopicDefaults,
         is_alive: &dyn Fn(BrokerId) -> bool,
-    ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+    ) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
         if new.replication_factor < -1 || new.replication_factor == 0 {
             let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err(Refusal::new(Kind::InvalidReplicationFactor, message));
+            return Err(ControllerError::new(ErrorKind::InvalidReplicationFactor, message));
         }
         if new.partitions < -1 || new.partitions == 0 {
             let message = "Number of partitions was set to an invalid non-positive value.";
-            return Err(Refusal::new(Kind::InvalidPartitions, message));
+            return Err(ControllerError::new(ErrorKind::InvalidPartitions, message));
         }
 
         let or = |value: i32, default: i32| usize::try_from(if value == -1 { default } else { value }).unwrap_or(0);
@@ -170,7 +170,7 @@ impl Controller {
         replicas: usize,
         start: u32,
         is_alive: &dyn Fn(BrokerId) -> bool,
-    ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+    ) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
         let (alive, away): (Vec<_>, Vec<_>) = self.placeable_brokers().partition(|broker| is_alive(*broker));
         // Replicas on offline brokers catch up later, but a majority must be on live brokers for the partition to accept writes.
         let is_enough = replicas <= alive.len() + away.len() && replicas < 2 * alive.len().min(replicas);
@@ -180,7 +180,7 @@ impl Controller {
                  be reached because only {} broker(s) are registered or some brokers have all their log directories cordoned.",
                 alive.len()
             );
-            return Err(Refusal::new(Kind::InvalidReplicationFactor, message));
+            return Err(ControllerError::new(ErrorKind::InvalidReplicationFactor, message));
         }
 
         let mut placed = spread(&alive, partitions, replicas.min(alive.len()), start);
@@ -192,10 +192,10 @@ impl Controller {
     }
 
     /// Validates the manual replica assignment of a new topic.
-    fn check_manual(&self, new: &NewTopic) -> Result<Vec<Vec<BrokerId>>, Refusal> {
+    fn check_manual(&self, new: &NewTopic) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
         let not_default = |what: &str| {
             let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
-            Err(Refusal::new(Kind::InvalidRequest, message))
+            Err(ControllerError::new(ErrorKind::InvalidRequest, message))
         };
         if new.replication_factor != -1 {
             return not_default("replication factor");
@@ -209,7 +209,7 @@ impl Controller {
         for (partition, brokers) in &new.assignments {
             if chosen.insert(*partition, brokers.clone()).is_some() {
                 let message = format!("Found multiple manual partition assignments for partition {partition}");
-                return Err(Refusal::new(Kind::InvalidReplicaAssignment, message));
+                return Err(ControllerError::new(ErrorKind::InvalidReplicaAssignment, message));
             }
             self.check_assignment(brokers, replicas)?;
             self.check_none_draining(brokers)?;
@@ -218,14 +218,14 @@ impl Controller {
 
         if !chosen.keys().copied().eq((0..).take(chosen.len())) {
             let message = "partitions should be a consecutive 0-based integer sequence";
-            return Err(Refusal::new(Kind::InvalidReplicaAssignment, message));
+            return Err(ControllerError::new(ErrorKind::InvalidReplicaAssignment, message));
         }
         Ok(chosen.into_values().collect())
     }
 
     /// Validates the manual replica assignment of one partition. `replicas` is the replication factor of the preceding partitions, if any.
-    pub(super) fn check_assignment(&self, brokers: &[BrokerId], replicas: Option<usize>) -> Result<(), Refusal> {
-        let refuse = |message: String| Err(Refusal::new(Kind::InvalidReplicaAssignment, message));
+    pub(super) fn check_assignment(&self, brokers: &[BrokerId], replicas: Option<usize>) -> Result<(), ControllerError> {
+        let refuse = |message: String| Err(ControllerError::new(ErrorKind::InvalidReplicaAssignment, message));
         if brokers.is_empty() {
             return refuse("The manual partition assignment includes an empty replica list.".to_owned());
         }
@@ -255,20 +255,20 @@ impl Controller {
     }
 
     /// Checks that none of `brokers` is draining, because a draining broker may not receive new replicas.
-    pub(super) fn check_none_draining(&self, brokers: &[BrokerId]) -> Result<(), Refusal> {
+    pub(super) fn check_none_draining(&self, brokers: &[BrokerId]) -> Result<(), ControllerError> {
         match brokers.iter().find(|broker| self.is_draining(**broker)) {
             None => Ok(()),
             Some(broker) => {
                 let message = format!(
                     "The manual partition assignment includes broker {broker}, which is being drained and gets no new replicas."
                 );
-                Err(Refusal::new(Kind::InvalidReplicaAssignment, message))
+                Err(ControllerError::new(ErrorKind::InvalidReplicaAssignment, message))
             }
         }
     }
 
     /// Assigns a previously unused incarnation to each new replica.
-    fn assign_incarnations(&self, partitions: Vec<Vec<BrokerId>>, taken: &mut Taken) -> Vec<Vec<ReplicaId>> {
+    fn assign_incarnations(&self, partitions: Vec<Vec<BrokerId>>, taken: &mut RequestAllocations) -> Vec<Vec<ReplicaId>> {
         let mut next = || {
             let incarnation = Incarnation(self.next_incarnation.plus(taken.incarnations).0);
             taken.incarnations += 1;
@@ -284,25 +284,25 @@ impl Controller {
     ///
     /// # Errors
     /// Returns [`Kind::UnknownTopic`] if the topic does not exist.
-    pub fn decide_delete_topic(&self, name: &str) -> Result<Record, Refusal> {
-        self.decide_delete_topic_id(self.topic(name).ok_or_else(Refusal::unknown_topic)?.id)
+    pub fn decide_delete_topic(&self, name: &str) -> Result<Record, ControllerError> {
+        self.decide_delete_topic_id(self.topic(name).ok_or_else(ControllerError::unknown_topic)?.id)
     }
 
     /// Returns the record that deletes the topic with the given ID.
     ///
     /// # Errors
     /// Returns [`Kind::UnknownTopicId`] if the topic does not exist, or [`Kind::InvalidRequest`] for the transaction state topic.
-    pub fn decide_delete_topic_id(&self, id: TopicId) -> Result<Record, Refusal> {
-        let unknown = || Refusal::new(Kind::UnknownTopicId, "This server does not host this topic ID.");
+    pub fn decide_delete_topic_id(&self, id: TopicId) -> Result<Record, ControllerError> {
+        let unknown = || ControllerError::new(ErrorKind::UnknownTopicId, "This server does not host this topic ID.");
         self.check_keeps_transactions(&self.topics.get(&id).ok_or_else(unknown)?.name)?;
         Ok(Record::TopicDeleted { topic: id })
     }
 
     /// Rejects deleting or expanding the transaction state topic, which would map transactional IDs to coordinators that do not have their state.
-    fn check_keeps_transactions(&self, name: &str) -> Result<(), Refusal> {
+    fn check_keeps_transactions(&self, name: &str) -> Result<(), ControllerError> {
         if name == TRANSACTIONS_TOPIC && self.has_coordinators(name) {
             let why = format!("{name} cannot be deleted or given more partitions, because that would break transaction atomicity.");
-            return Err(Refusal::new(Kind::InvalidRequest, why));
+            return Err(ControllerError::new(ErrorKind::InvalidRequest, why));
         }
         Ok(())
     }
@@ -311,31 +311,31 @@ impl Controller {
     #[must_use]
     pub fn decide_create_partitions(
         &self,
-        request: &[MorePartitions],
+        request: &[NewPartitions],
         is_alive: &dyn Fn(BrokerId) -> bool,
-    ) -> Vec<Result<Record, Refusal>> {
+    ) -> Vec<Result<Record, ControllerError>> {
         let twice = repeated(request.iter().map(|topic| topic.name.as_str()));
-        let mut taken = Taken::default();
-        let decide = |more: &MorePartitions| {
+        let mut taken = RequestAllocations::default();
+        let decide = |more: &NewPartitions| {
             if twice.contains(more.name.as_str()) {
-                return Err(Refusal::new(Kind::InvalidRequest, "Duplicate topic name."));
+                return Err(ControllerError::new(ErrorKind::InvalidRequest, "Duplicate topic name."));
             }
-            self.decide_more_partitions(more, is_alive, &mut taken)
+            self.decide_add_partitions(more, is_alive, &mut taken)
         };
         request.iter().map(decide).collect()
     }
 
-    fn decide_more_partitions(
+    fn decide_add_partitions(
         &self,
-        more: &MorePartitions,
+        more: &NewPartitions,
         is_alive: &dyn Fn(BrokerId) -> bool,
-        taken: &mut Taken,
-    ) -> Result<Record, Refusal> {
-        let topic = self.topic(&more.name).ok_or_else(Refusal::unknown_topic)?;
+        taken: &mut RequestAllocations,
+    ) -> Result<Record, ControllerError> {
+        let topic = self.topic(&more.name).ok_or_else(ControllerError::unknown_topic)?;
         self.check_keeps_transactions(&topic.name)?;
 
         let present = i32::try_from(topic.partitions.len()).expect("limited at creation");
-        let refuse = |message| Err(Refusal::new(Kind::InvalidPartitions, message));
+        let refuse = |message| Err(ControllerError::new(ErrorKind::InvalidPartitions, message));
         if more.count == present {
             return refuse(format!("Topic already has {present} partition(s)."));
         }
@@ -354,10 +354,10 @@ impl Controller {
                     "Attempted to add {added} additional partition(s), but only {} assignment(s) were specified.",
                     chosen.len()
                 );
-                return Err(Refusal::new(Kind::InvalidReplicaAssignment, message));
+                return Err(ControllerError::new(ErrorKind::InvalidReplicaAssignment, message));
             }
             _ if added.saturating_add(taken.partitions) > PARTITIONS_PER_REQUEST_MAX => {
-                return Err(Refusal::new(Kind::Limit, "Excessively large number of partitions per request."));
+                return Err(ControllerError::new(ErrorKind::Limit, "Excessively large number of partitions per request."));
             }
             Some(chosen) => {
                 chosen.iter().try_for_each(|brokers| {
@@ -378,11 +378,11 @@ impl Controller {
 }
 
 /// Validates the configs of a new topic. As in Kafka, the last value wins if a config is listed twice.
-fn check_new_configs(configs: &[(String, Option<String>)]) -> Result<Values, Refusal> {
+fn check_new_configs(configs: &[(String, Option<String>)]) -> Result<Values, ControllerError> {
     let without: Vec<_> = configs.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.as_str()).collect();
     if !without.is_empty() {
         let message = format!("Null value not supported for topic configs: {}", without.join(","));
-        return Err(Refusal::new(Kind::InvalidConfig, message));
+        return Err(ControllerError::new(ErrorKind::InvalidConfig, message));
     }
 
     let values = configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
@@ -393,8 +393,8 @@ fn check_new_configs(configs: &[(String, Option<String>)]) -> Result<Values, Ref
     Ok(values)
 }
 
-fn too_many_partitions() -> Refusal {
-    Refusal::new(Kind::Limit, format!("A cluster holds at most {PARTITIONS_MAX} partitions."))
+fn too_many_partitions() -> ControllerError {
+    ControllerError::new(ErrorKind::Limit, format!("A cluster holds at most {PARTITIONS_MAX} partitions."))
 }
 
 fn repeated<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::record::Committed;
+use super::record::CommittedOffset;
 use crate::ids::PartitionIndex;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_groups::DescribedGroup;
@@ -13,11 +13,11 @@ use crate::protocol::messages::{
 use crate::protocol::value::Text;
 
 /// The records and responses that one round of group coordinator decisions produces.
-pub type Effects = crate::machine::shard::Effects<Answer>;
+pub type Effects = crate::machine::shard::Effects<GroupResponse>;
 
 /// The group coordinator's response to a request.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum GroupResponse {
     /// The JoinGroup response.
     Join(JoinGroupResponse),
     /// The SyncGroup response.
@@ -31,7 +31,7 @@ pub enum Answer {
     /// The DescribeGroups result for one group, or `None` if there is no such classic group.
     Described(Option<DescribedGroup>),
     /// The OffsetFetch result for one group: each partition with its committed offset, if any, or the error that rejects the member.
-    Fetched(Result<Vec<(Text, PartitionIndex, Option<Committed>)>, ErrorCode>),
+    Fetched(Result<Vec<(Text, PartitionIndex, Option<CommittedOffset>)>, ErrorCode>),
     /// The OffsetDelete result: an error code for each topic, or a group-level error.
     Deleted(Result<Vec<ErrorCode>, ErrorCode>),
     /// The result of an offset expiration pass: the position at which to resume, if offsets remain to be scanned.
@@ -42,25 +42,25 @@ pub enum Answer {
     Code(ErrorCode),
 }
 
-impl From<JoinGroupResponse> for Answer {
+impl From<JoinGroupResponse> for GroupResponse {
     fn from(response: JoinGroupResponse) -> Self {
         Self::Join(response)
     }
 }
 
-impl From<SyncGroupResponse> for Answer {
+impl From<SyncGroupResponse> for GroupResponse {
     fn from(response: SyncGroupResponse) -> Self {
         Self::Sync(response)
     }
 }
 
-impl From<ConsumerGroupHeartbeatResponse> for Answer {
+impl From<ConsumerGroupHeartbeatResponse> for GroupResponse {
     fn from(response: ConsumerGroupHeartbeatResponse) -> Self {
         Self::Heartbeat(response)
     }
 }
 
-impl From<ErrorCode> for Answer {
+impl From<ErrorCode> for GroupResponse {
     fn from(code: ErrorCode) -> Self {
         Self::Code(code)
     }

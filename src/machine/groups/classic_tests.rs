@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::classic::{JoinRequest, MemberIdentity, State, SyncRequest};
-use super::offsets::Commit;
-use super::record::{Committed, GroupValue, MemberValue, Phase, group_key};
+use super::offsets::OffsetCommit;
+use super::record::{CommittedOffset, GroupValue, MemberValue, Phase, group_key};
 use super::shard::GroupShard;
 use super::test_topics::TestTopics;
-use super::{Answer, Effects, Limits, Moment, Now, Ticket};
+use super::{GroupResponse, Effects, Limits, Moment, Now, Ticket};
 use crate::ids::{Offset, PartitionIndex, Timestamp};
 use crate::machine::last_values::LastValues;
 use crate::machine::shard::Shard;
@@ -20,18 +20,18 @@ const REBALANCE_MS: u64 = 60_000;
 const DELAY_MS: u64 = 3_000;
 
 /// A test coordinator with a manual clock, its committed records and its undelivered responses.
-struct Kit {
+struct Harness {
     shard: GroupShard,
     committed: LastValues,
     now: u64,
     next_ticket: u64,
     next_id: u64,
-    answers: Vec<(Ticket, Answer)>,
+    answers: Vec<(Ticket, GroupResponse)>,
 }
 
 /// The parameters with which a test member joins.
 #[derive(Clone)]
-struct As {
+struct JoinParams {
     id: Text,
     instance: Option<&'static str>,
     protocols: Vec<(&'static str, &'static str)>,
@@ -39,24 +39,24 @@ struct As {
     old_client: bool,
 }
 
-fn new() -> As {
+fn new() -> JoinParams {
     let protocols = vec![("range", "topics")];
-    As { id: Text::default(), instance: None, protocols, kind: "consumer", old_client: true }
+    JoinParams { id: Text::default(), instance: None, protocols, kind: "consumer", old_client: true }
 }
 
-fn fixed(instance: &'static str) -> As {
-    As { instance: Some(instance), ..new() }
+fn fixed(instance: &'static str) -> JoinParams {
+    JoinParams { instance: Some(instance), ..new() }
 }
 
-fn again(id: &Text) -> As {
-    As { id: id.clone(), ..new() }
+fn again(id: &Text) -> JoinParams {
+    JoinParams { id: id.clone(), ..new() }
 }
 
 fn group() -> Text {
     Text::from("g")
 }
 
-impl Kit {
+impl Harness {
     fn new() -> Self {
         let committed = LastValues::default();
         let shard = load(&committed, 0);
@@ -97,7 +97,7 @@ impl Kit {
         self.answers.clear();
     }
 
-    fn join(&mut self, how: As) -> Ticket {
+    fn join(&mut self, how: JoinParams) -> Ticket {
         let ticket = self.ticket();
         self.next_id += 1;
         let join = JoinRequest {
@@ -125,14 +125,14 @@ impl Kit {
         ticket
     }
 
-    fn answer(&mut self, ticket: Ticket) -> Option<Answer> {
+    fn answer(&mut self, ticket: Ticket) -> Option<GroupResponse> {
         let at = self.answers.iter().position(|(waiting, _)| *waiting == ticket)?;
         Some(self.answers.remove(at).1)
     }
 
     fn joined(&mut self, ticket: Ticket) -> JoinGroupResponse {
         match self.answer(ticket) {
-            Some(Answer::Join(response)) => response,
+            Some(GroupResponse::Join(response)) => response,
             other => panic!("expected a JoinGroup response, got {other:?}"),
         }
     }
@@ -157,7 +157,7 @@ impl Kit {
 
     fn synced(&mut self, ticket: Ticket) -> SyncGroupResponse {
         match self.answer(ticket) {
-            Some(Answer::Sync(response)) => response,
+            Some(GroupResponse::Sync(response)) => response,
             other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     }
@@ -172,7 +172,7 @@ impl Kit {
 
     fn code(&mut self, ticket: Ticket) -> ErrorCode {
         match self.answer(ticket) {
-            Some(Answer::Code(code)) => code,
+            Some(GroupResponse::Code(code)) => code,
             other => panic!("expected an error code, got {other:?}"),
         }
     }
@@ -184,14 +184,14 @@ impl Kit {
         self.shard.leave(self.now(), &group(), ticket, &members, &mut out);
         self.done(out);
         match self.answer(ticket) {
-            Some(Answer::Left(Some(codes))) => codes[0],
+            Some(GroupResponse::Left(Some(codes))) => codes[0],
             other => panic!("expected a LeaveGroup response, got {other:?}"),
         }
     }
 
     fn commit(&mut self, member: &MemberIdentity, offset: i64) -> ErrorCode {
         let ticket = self.ticket();
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: Offset(offset),
             leader_epoch: -1,
             metadata: Text::default(),
@@ -200,7 +200,7 @@ impl Kit {
             topic: None,
         };
         let offsets = vec![(Text::from("t"), PartitionIndex(0), committed)];
-        let commit = Commit { ticket, member: member.clone(), offsets, knows_member_epochs: true };
+        let commit = OffsetCommit { ticket, member: member.clone(), offsets, knows_member_epochs: true };
         let mut out = Effects::default();
         self.shard.commit_offsets(self.now(), &group(), commit, &mut out);
         self.done(out);
@@ -214,17 +214,17 @@ impl Kit {
     }
 
     /// Creates a stable group from `members`, with the first member as the leader.
-    fn stable(&mut self, members: &[As]) -> Vec<JoinGroupResponse> {
+    fn stable(&mut self, members: &[JoinParams]) -> Vec<JoinGroupResponse> {
         let tickets: Vec<Ticket> = members.iter().map(|how| self.join(how.clone())).collect();
         self.pass(DELAY_MS);
         self.pass(DELAY_MS);
         let joined: Vec<JoinGroupResponse> = tickets.into_iter().map(|ticket| self.joined(ticket)).collect();
-        self.share_out(&joined);
+        self.sync_all(&joined);
         joined
     }
 
     /// Sends SyncGroup for every member, with the leader supplying the assignments.
-    fn share_out(&mut self, joined: &[JoinGroupResponse]) {
+    fn sync_all(&mut self, joined: &[JoinGroupResponse]) {
         let (leader, others): (Vec<_>, Vec<_>) = joined.iter().partition(|it| it.leader == it.member_id);
         assert!(leader.len() == 1 && joined.iter().all(|it| it.error_code == ErrorCode::NONE), "{joined:?}");
         let waiting: Vec<Ticket> = others.iter().map(|it| self.sync(it, &[])).collect();
@@ -253,7 +253,7 @@ fn of(joined: &JoinGroupResponse) -> MemberIdentity {
 
 #[test]
 fn members_join_share_out_and_stay() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new(), new()]);
     assert!(joined.iter().all(|it| it.generation_id == 1 && it.protocol_name.as_deref() == Some("range")));
     let leader = joined.iter().find(|it| !it.members.is_empty()).expect("the leader receives the member list");
@@ -266,7 +266,7 @@ fn members_join_share_out_and_stay() {
 
 #[test]
 fn the_first_members_wait_for_others_but_not_for_ever() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let first = kit.join(new());
     let mut waited = 0;
     while kit.answers.is_empty() {
@@ -281,12 +281,12 @@ fn the_first_members_wait_for_others_but_not_for_ever() {
 
 #[test]
 fn a_new_client_is_given_its_id_first() {
-    let mut kit = Kit::new();
-    let how = As { old_client: false, ..new() };
+    let mut kit = Harness::new();
+    let how = JoinParams { old_client: false, ..new() };
     let ticket = kit.join(how.clone());
     let told = kit.joined(ticket);
     assert_eq!((told.error_code, told.member_id.as_str()), (ErrorCode::MEMBER_ID_REQUIRED, "member-1"));
-    let ticket = kit.join(As { id: told.member_id.clone(), ..how });
+    let ticket = kit.join(JoinParams { id: told.member_id.clone(), ..how });
     kit.pass(DELAY_MS);
     assert_eq!(kit.joined(ticket).member_id, told.member_id);
     let ticket = kit.join(again(&Text::from("nobody")));
@@ -295,11 +295,11 @@ fn a_new_client_is_given_its_id_first() {
 
 #[test]
 fn an_id_that_nobody_comes_back_with_holds_a_rebalance_up_for_its_session_only() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new()]);
-    let ticket = kit.join(As { old_client: false, ..new() });
+    let ticket = kit.join(JoinParams { old_client: false, ..new() });
     kit.joined(ticket);
-    let ticket = kit.join(As { protocols: vec![("range", "others")], ..again(&joined[0].member_id) });
+    let ticket = kit.join(JoinParams { protocols: vec![("range", "others")], ..again(&joined[0].member_id) });
     assert_eq!(kit.answer(ticket), None, "the rebalance waits for the pending member ID");
     kit.pass(SESSION_MS);
     assert_eq!(kit.joined(ticket).generation_id, 2);
@@ -307,7 +307,7 @@ fn an_id_that_nobody_comes_back_with_holds_a_rebalance_up_for_its_session_only()
 
 #[test]
 fn a_newcomer_makes_everybody_join_again() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     let third = kit.join(new());
     assert_eq!(kit.state(), State::Preparing);
@@ -317,14 +317,14 @@ fn a_newcomer_makes_everybody_join_again() {
     let all: Vec<_> = tickets.into_iter().chain([third]).map(|ticket| kit.joined(ticket)).collect();
     assert!(all.iter().all(|it| it.generation_id == 2));
     assert_eq!(kit.commit(&of(&all[0]), 6), ErrorCode::REBALANCE_IN_PROGRESS, "the assignments are not known yet");
-    kit.share_out(&all);
+    kit.sync_all(&all);
     assert_eq!(kit.heartbeat(&of(&joined[0])), ErrorCode::ILLEGAL_GENERATION);
     assert_eq!(kit.commit(&of(&joined[0]), 7), ErrorCode::ILLEGAL_GENERATION, "zombie-commit");
 }
 
 #[test]
 fn who_is_silent_or_slow_is_left_behind() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     kit.pass(SESSION_MS / 2);
     kit.heartbeat(&of(&joined[0]));
@@ -334,7 +334,7 @@ fn who_is_silent_or_slow_is_left_behind() {
     let ticket = kit.join(again(&stay.member_id));
     stay = kit.joined(ticket);
     assert_eq!(stay.generation_id, 2);
-    kit.share_out(std::slice::from_ref(&stay));
+    kit.sync_all(std::slice::from_ref(&stay));
     let other = kit.join(new());
     for _ in 0..REBALANCE_MS / 5_000 {
         assert_eq!(kit.answer(other), None);
@@ -348,7 +348,7 @@ fn who_is_silent_or_slow_is_left_behind() {
 
 #[test]
 fn who_joins_and_never_asks_for_a_share_is_removed() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let tickets = [kit.join(new()), kit.join(new())];
     kit.pass(DELAY_MS);
     kit.pass(DELAY_MS);
@@ -367,7 +367,7 @@ fn who_joins_and_never_asks_for_a_share_is_removed() {
 
 #[test]
 fn a_leave_is_seen_at_once_and_the_last_one_leaves_an_empty_group() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     assert_eq!(kit.leave(&joined[0].member_id, None), ErrorCode::NONE);
     assert_eq!(kit.leave(&joined[0].member_id, None), ErrorCode::UNKNOWN_MEMBER_ID);
@@ -382,7 +382,7 @@ fn a_leave_is_seen_at_once_and_the_last_one_leaves_an_empty_group() {
 
 #[test]
 fn many_who_leave_at_once_are_one_record() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new(), new()]);
     let leaving: Vec<_> = joined[..2].iter().map(|it| (it.member_id.clone(), None)).collect();
     let ticket = kit.ticket();
@@ -400,7 +400,7 @@ fn many_who_leave_at_once_are_one_record() {
 fn a_large_group_that_empties_is_written_once_a_turn() {
     const MEMBERS: usize = 3_000;
     const TURN: usize = 1_000;
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let member = |number| MemberValue {
         member_id: Text::from(format!("consumer-{number:04}")),
         group_instance_id: None,
@@ -445,7 +445,7 @@ fn a_large_group_that_empties_is_written_once_a_turn() {
 
 #[test]
 fn a_static_member_comes_back_without_a_rebalance() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[fixed("a"), fixed("b")]);
     for (number, instance) in ["a", "b"].into_iter().enumerate() {
         let before = &joined[number];
@@ -466,7 +466,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
 
 #[test]
 fn a_static_member_that_comes_back_in_a_rebalance_is_another_one_for_the_next_coordinator_too() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[fixed("one"), fixed("two")]);
     let former = of(&joined[0]);
     kit.join(new());
@@ -479,7 +479,7 @@ fn a_static_member_that_comes_back_in_a_rebalance_is_another_one_for_the_next_co
 
 #[test]
 fn a_silent_member_that_was_told_that_it_is_out_is_out_for_the_next_coordinator_too() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     let (silent, other) = (of(&joined[0]), of(&joined[1]));
     kit.pass(SESSION_MS / 2);
@@ -493,7 +493,7 @@ fn a_silent_member_that_was_told_that_it_is_out_is_out_for_the_next_coordinator_
 
 #[test]
 fn a_generation_outlives_the_coordinator_that_gave_it() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     kit.take_over();
     assert!(joined.iter().all(|it| kit.heartbeat(&of(it)) == ErrorCode::NONE), "a failover causes no rebalance");
@@ -501,7 +501,7 @@ fn a_generation_outlives_the_coordinator_that_gave_it() {
     assert!(joined.iter().all(|it| kit.heartbeat(&of(it)) == ErrorCode::NONE), "a failover restarts all sessions");
 
     let tickets: Vec<Ticket> =
-        joined.iter().map(|it| kit.join(As { protocols: vec![("range", "new")], ..again(&it.member_id) })).collect();
+        joined.iter().map(|it| kit.join(JoinParams { protocols: vec![("range", "new")], ..again(&it.member_id) })).collect();
     let next: Vec<_> = tickets.into_iter().map(|ticket| kit.joined(ticket)).collect();
     kit.take_over();
     assert_eq!(
@@ -518,7 +518,7 @@ fn a_generation_outlives_the_coordinator_that_gave_it() {
 
 #[test]
 fn a_leave_outlives_the_coordinator_that_answered_it() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let joined = kit.stable(&[new(), new()]);
     kit.leave(&joined[0].member_id, None);
     kit.take_over();
@@ -530,11 +530,11 @@ fn a_leave_outlives_the_coordinator_that_answered_it() {
 
 #[test]
 fn members_agree_on_a_protocol_that_all_know() {
-    let mut kit = Kit::new();
-    let both = |first, second| As { protocols: vec![(first, "x"), (second, "y")], ..new() };
+    let mut kit = Harness::new();
+    let both = |first, second| JoinParams { protocols: vec![(first, "x"), (second, "y")], ..new() };
     let joined = kit.stable(&[both("range", "sticky"), both("sticky", "range"), both("sticky", "other")]);
     assert!(joined.iter().all(|it| it.protocol_name.as_deref() == Some("sticky")));
-    for wrong in [As { protocols: vec![("range", "x")], ..new() }, As { kind: "connect", ..both("sticky", "range") }] {
+    for wrong in [JoinParams { protocols: vec![("range", "x")], ..new() }, JoinParams { kind: "connect", ..both("sticky", "range") }] {
         let ticket = kit.join(wrong);
         assert_eq!(kit.joined(ticket).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     }
@@ -543,7 +543,7 @@ fn members_agree_on_a_protocol_that_all_know() {
 
 #[test]
 fn who_is_no_member_commits_only_where_nobody_is() {
-    let mut kit = Kit::new();
+    let mut kit = Harness::new();
     let nobody = MemberIdentity { generation: -1, ..MemberIdentity::default() };
     let stranger = MemberIdentity { member_id: Text::from("x"), generation: 3, instance_id: None };
     assert_eq!(kit.commit(&stranger, 1), ErrorCode::GROUP_ID_NOT_FOUND);

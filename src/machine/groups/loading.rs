@@ -15,7 +15,7 @@ use crate::protocol::value::Text;
 const STEP_BYTES: usize = 1 << 20;
 
 /// The progress of loading a coordinator's groups. The committed records do not change during loading.
-pub struct GroupLoading {
+pub struct GroupLoader {
     now: Now,
     groups: BTreeMap<Text, Group>,
     consumers: BTreeMap<Text, consumer::Group>,
@@ -25,13 +25,13 @@ pub struct GroupLoading {
     next: Vec<u8>,
 }
 
-impl fmt::Debug for GroupLoading {
+impl fmt::Debug for GroupLoader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("GroupLoading").field("next", &self.next).finish_non_exhaustive()
     }
 }
 
-impl Loading for GroupLoading {
+impl Loading for GroupLoader {
     fn new(now: Now) -> Self {
         let (groups, consumers) = (BTreeMap::new(), BTreeMap::new());
         Self { now, groups, consumers, pending: PendingOffsets::default(), unreadable: Vec::new(), next: Vec::new() }
@@ -55,7 +55,7 @@ impl Loading for GroupLoading {
     }
 }
 
-impl GroupLoading {
+impl GroupLoader {
     /// Loads one record. Returns a key to skip ahead to, or `None` to continue with the next record.
     fn read(&mut self, key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
         let now = self.now;
@@ -73,7 +73,7 @@ impl GroupLoading {
             Err(error) => self.unreadable.push(format!("a key of {} bytes: {error}", key.len())),
             Ok(Key::Offset(of)) => {
                 // One offset is enough to show that the group exists. Skip the group's other offsets, since there may be millions.
-                self.has_offsets(&of.group);
+                self.ensure_group(&of.group);
                 return Some(first_key_after(&key[..offsets_of(&of.group).len()]));
             }
             Ok(Key::Consumer { group, part }) => {
@@ -84,7 +84,7 @@ impl GroupLoading {
                 }
             }
             Ok(Key::Other(PENDING_KEY)) => match self.pending.restore(key, value).map(|key| decode_key(&key)) {
-                Some(Ok(Key::Offset(of))) => self.has_offsets(&of.group),
+                Some(Ok(Key::Offset(of))) => self.ensure_group(&of.group),
                 _ => self.unreadable.push("a pending transactional offset".to_owned()),
             },
             Ok(Key::Other(_)) => {}
@@ -92,7 +92,7 @@ impl GroupLoading {
         None
     }
 
-    fn has_offsets(&mut self, group: &Text) {
+    fn ensure_group(&mut self, group: &Text) {
         let id = group.detached();
         self.groups.entry(id.clone()).or_insert_with(|| Group::Classic(classic::Group::new(id, self.now)));
     }
@@ -123,7 +123,7 @@ fn first_key_after(prefix: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::super::Moment;
-    use super::super::record::{Committed, offset_key};
+    use super::super::record::{CommittedOffset, offset_key};
     use super::*;
     use crate::ids::{Offset, PartitionIndex, Timestamp};
 
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn groups_are_read_in_steps_that_do_not_grow_with_their_offsets() {
-        let value = Committed {
+        let value = CommittedOffset {
             offset: Offset(1),
             leader_epoch: -1,
             metadata: Text::default(),
@@ -148,7 +148,7 @@ mod tests {
                 values.put(&key, Some(&value.encode()));
             }
         }
-        let mut loading = GroupLoading::new(NOW);
+        let mut loading = GroupLoader::new(NOW);
         let mut steps = 1;
         while loading.go_on(&values, 2) {
             steps += 1;

@@ -8,7 +8,7 @@ use crate::protocol::value::Text;
 
 /// A member's request whose response is deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Waiting {
+pub(super) enum WaitingRequest {
     /// A JoinGroup request that is waiting for the other members to join.
     Join(Ticket),
     /// A SyncGroup request that is waiting for the leader's assignments.
@@ -27,7 +27,7 @@ pub(super) struct Member {
     /// The member's supported protocols in order of preference, each with its metadata.
     pub(super) protocols: Vec<(Text, Bytes)>,
     pub(super) assignment: Bytes,
-    pub(super) waiting: Option<Waiting>,
+    pub(super) waiting: Option<WaitingRequest>,
     /// Whether the member has not been part of any generation yet.
     pub(super) is_new: bool,
     /// Whether the member has sent SyncGroup in the current generation.
@@ -42,7 +42,7 @@ impl Member {
         found.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 
-    pub(super) fn knows(&self, protocol: &str) -> bool {
+    pub(super) fn supports(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|(name, _)| name == protocol)
     }
 
@@ -52,7 +52,7 @@ impl Member {
     }
 
     pub(super) fn is_joining(&self) -> bool {
-        matches!(self.waiting, Some(Waiting::Join(_)))
+        matches!(self.waiting, Some(WaitingRequest::Join(_)))
     }
 
     /// Returns the member's approximate size in the group record, in bytes.

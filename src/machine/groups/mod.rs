@@ -26,5 +26,5 @@ pub mod offsets;
 pub mod shard;
 
 pub use super::shard::{Moment, Now, Ticket};
-pub use answer::{Answer, Effects};
-pub use setup::{KnownTopic, Limits, Setup, Topics, Viewer};
+pub use answer::{GroupResponse, Effects};
+pub use setup::{TopicInfo, Limits, Setup, Topics, AclIdentity};

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 pub use super::answer::ExpiryCursor;
-use super::answer::{Answer, Effects};
+use super::answer::{GroupResponse, Effects};
 use super::classic::{self, MemberIdentity};
 use super::group::Group;
-use super::record::{Committed, Key, Record, decode_key, offset_key, offsets_of, offsets_of_topic};
+use super::record::{CommittedOffset, Key, Record, decode_key, offset_key, offsets_of, offsets_of_topic};
 use super::shard::GroupShard;
 use super::{Now, Ticket};
 use crate::ids::{PartitionIndex, TopicId};
@@ -21,7 +21,7 @@ use crate::protocol::value::Text;
 /// The maximum number of offsets that one expiration pass deletes.
 const EXPIRED_AT_ONCE_MAX: usize = 10_000;
 /// The maximum number of offsets that one expiration pass scans, since the pass blocks other requests.
-const LOOKED_AT_ONCE_MAX: usize = 100_000;
+const SCANNED_AT_ONCE_MAX: usize = 100_000;
 /// The maximum total size of the records that one commit may write. Every key repeats the group ID, so a small request can produce a large write.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
 /// The approximate size of an offset record, excluding the group ID, topic name and metadata.
@@ -29,18 +29,18 @@ const OFFSET_BYTES: usize = 64;
 
 /// An OffsetCommit request.
 #[derive(Clone, Debug)]
-pub struct Commit {
+pub struct OffsetCommit {
     /// Identifies the request so that the response can be routed back.
     pub ticket: Ticket,
     /// The member that is committing.
     pub member: MemberIdentity,
     /// The offsets to commit, by topic and partition. The caller has checked that the partitions exist.
-    pub offsets: Vec<(Text, PartitionIndex, Committed)>,
+    pub offsets: Vec<(Text, PartitionIndex, CommittedOffset)>,
     /// Whether the client supports member epochs and [`ErrorCode::GROUP_ID_NOT_FOUND`] (version 9 and later).
     pub knows_member_epochs: bool,
 }
 
-impl Commit {
+impl OffsetCommit {
     pub(super) fn partitions(&self) -> impl Iterator<Item = (TopicId, i32)> {
         self.offsets.iter().filter_map(|(_, partition, committed)| Some((committed.topic?, partition.0)))
     }
@@ -65,9 +65,9 @@ pub struct OffsetReader {
 
 impl GroupShard {
     /// Handles OffsetCommit. Either all offsets in the request are committed or none is.
-    pub fn commit_offsets(&mut self, now: Now, id: &Text, commit: Commit, out: &mut Effects) {
-        let Commit { ticket, ref member, ref offsets, knows_member_epochs } = commit;
-        let checked = self.with(id, |group, _| match group {
+    pub fn commit_offsets(&mut self, now: Now, id: &Text, commit: OffsetCommit, out: &mut Effects) {
+        let OffsetCommit { ticket, ref member, ref offsets, knows_member_epochs } = commit;
+        let checked = self.with_group(id, |group, _| match group {
             Group::Classic(group) => group.check_commit(now, member),
             Group::Consumer(group) => group.check_commit(member, knows_member_epochs, commit.partitions()),
         });
@@ -90,7 +90,7 @@ impl GroupShard {
                 out.records.push(Record { key, value: Some(committed.encode()) });
             }
         }
-        out.answer(ticket, checked.err().unwrap_or(ErrorCode::NONE));
+        out.respond(ticket, checked.err().unwrap_or(ErrorCode::NONE));
     }
 
     /// Returns a group's committed offsets for the `wanted` partitions, or for all partitions if `wanted` is `None`.
@@ -103,13 +103,13 @@ impl GroupShard {
         reader: &OffsetReader,
         wanted: Option<&[(Text, Vec<i32>)]>,
         values: &LastValues,
-    ) -> Result<Vec<(Text, PartitionIndex, Option<Committed>)>, ErrorCode> {
+    ) -> Result<Vec<(Text, PartitionIndex, Option<CommittedOffset>)>, ErrorCode> {
         if let Some(Group::Consumer(group)) = self.groups.get(id) {
             group.check_fetch(reader.member_id.as_ref(), reader.epoch)?;
         }
 
         // An offset that cannot be decoded was written in an unknown format, and is treated as not committed.
-        let read = |value: &[u8]| Committed::decode(value).ok();
+        let read = |value: &[u8]| CommittedOffset::decode(value).ok();
         let Some(wanted) = wanted else {
             let prefix = offsets_of(id);
             let all = values.with_prefix(&prefix).filter_map(|(key, value)| match decode_key(key) {
@@ -147,7 +147,7 @@ impl GroupShard {
             // Offset keys sort before all other keys, so the first other key ends the scan.
             let Ok(Key::Offset(offset)) = decode_key(key) else { break };
             looked_at += 1;
-            let Ok(committed) = Committed::decode(value) else { continue };
+            let Ok(committed) = CommittedOffset::decode(value) else { continue };
             let Some(group) = self.groups.get(&offset.group) else { continue };
             let mut is_read = |group: &Group| match group {
                 Group::Consumer(group) => group.is_subscribed(&offset.topic),
@@ -157,19 +157,19 @@ impl GroupShard {
                 }
             };
             // Do not expire an offset with a pending transactional commit, because it stays in effect if the transaction aborts.
-            if is_gone(&committed, topic_id(&offset.topic))
-                || (self.is_old(now, group, &committed, &mut is_read) && !self.pending.has_any(key))
+            if is_topic_deleted(&committed, topic_id(&offset.topic))
+                || (self.is_expired(now, group, &committed, &mut is_read) && !self.pending.has_any(key))
             {
                 out.records.push(Record { key: Bytes::copy_from_slice(key), value: None });
             }
             let forgotten = out.records.len() - forgotten_before;
-            if forgotten >= EXPIRED_AT_ONCE_MAX || looked_at >= LOOKED_AT_ONCE_MAX {
+            if forgotten >= EXPIRED_AT_ONCE_MAX || looked_at >= SCANNED_AT_ONCE_MAX {
                 return Some(Bytes::copy_from_slice(key));
             }
         }
 
         // A group whose last offsets were deleted in this pass is deleted in the next pass.
-        self.forget_groups_without_offsets(now, values, out);
+        self.delete_groups_without_offsets(now, values, out);
         None
     }
 
@@ -184,7 +184,7 @@ impl GroupShard {
         let forgotten_before = out.records.len();
         for group in self.groups.keys() {
             for (key, value) in values.with_prefix(&offsets_of_topic(group, topic)) {
-                if Committed::decode(value).is_ok_and(|committed| is_gone(&committed, topic_id(topic))) {
+                if CommittedOffset::decode(value).is_ok_and(|committed| is_topic_deleted(&committed, topic_id(topic))) {
                     out.records.push(Record { key: Bytes::copy_from_slice(key), value: None });
                 }
                 if out.records.len() - forgotten_before >= EXPIRED_AT_ONCE_MAX {
@@ -195,7 +195,7 @@ impl GroupShard {
         None
     }
 
-    fn forget_groups_without_offsets(&mut self, now: Now, values: &LastValues, out: &mut Effects) {
+    fn delete_groups_without_offsets(&mut self, now: Now, values: &LastValues, out: &mut Effects) {
         let is_over = |(id, group): &(&Text, &Group)| {
             let has_been_long = now.wall.0.saturating_sub(group.since().0) >= self.limits.offsets_kept_ms;
             let has_offsets = || values.with_prefix(&offsets_of(id)).next().is_some();
@@ -206,12 +206,12 @@ impl GroupShard {
         };
         let over: Vec<Text> = self.groups.iter().filter(is_over).map(|(id, _)| id.clone()).collect();
         for id in over {
-            self.forget(&id, values, out);
+            self.delete_group_records(&id, values, out);
         }
     }
 
     /// Returns whether an offset's retention period has elapsed.
-    fn is_old(&self, now: Now, group: &Group, committed: &Committed, is_read: &mut dyn FnMut(&Group) -> bool) -> bool {
+    fn is_expired(&self, now: Now, group: &Group, committed: &CommittedOffset, is_read: &mut dyn FnMut(&Group) -> bool) -> bool {
         if let Some(expires) = committed.expires {
             return group.is_empty() && expires <= now.wall;
         }
@@ -245,9 +245,9 @@ impl GroupShard {
         out: &mut Effects,
     ) {
         let is_read: Box<dyn Fn(&Text) -> bool> = match self.groups.get(id) {
-            None => return out.answer(ticket, Answer::Deleted(Err(ErrorCode::GROUP_ID_NOT_FOUND))),
+            None => return out.respond(ticket, GroupResponse::Deleted(Err(ErrorCode::GROUP_ID_NOT_FOUND))),
             Some(Group::Classic(group)) => match group.subscribed() {
-                None => return out.answer(ticket, Answer::Deleted(Err(ErrorCode::NON_EMPTY_GROUP))),
+                None => return out.respond(ticket, GroupResponse::Deleted(Err(ErrorCode::NON_EMPTY_GROUP))),
                 Some(topics) => Box::new(move |topic| topics.contains(topic)),
             },
             Some(Group::Consumer(group)) => Box::new(|topic| group.is_subscribed(topic)),
@@ -265,12 +265,12 @@ impl GroupShard {
             out.records.extend(there.map(|key| Record { key, value: None }));
             codes.push(ErrorCode::NONE);
         }
-        out.answer(ticket, Answer::Deleted(Ok(codes)));
+        out.respond(ticket, GroupResponse::Deleted(Ok(codes)));
     }
 }
 
 /// Returns whether the topic that an offset was committed for has been deleted. `now` is the ID of the topic that currently has that name.
-fn is_gone(committed: &Committed, now: Option<TopicId>) -> bool {
+fn is_topic_deleted(committed: &CommittedOffset, now: Option<TopicId>) -> bool {
     now.is_none() || committed.topic.is_some_and(|id| Some(id) != now)
 }
 
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn a_topic_that_is_gone_costs_a_look_at_its_own_offsets() {
         let mut values = LastValues::default();
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: Offset(1),
             leader_epoch: -1,
             metadata: Text::default(),

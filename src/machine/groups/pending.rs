@@ -17,7 +17,7 @@ const VALUE: i16 = 0;
 pub(super) const MARKERS_KEPT_MS: u64 = 30_000;
 
 #[derive(Debug)]
-struct Pending {
+struct PendingOffset {
     number: TransactionNumber,
     /// Orders the pending commits for one partition. A new commit ranks above all commits that are already pending.
     rank: u64,
@@ -28,7 +28,7 @@ struct Pending {
 #[derive(Debug, Default)]
 pub(super) struct PendingOffsets {
     /// The pending offsets, keyed by offset key and producer ID.
-    offsets: BTreeMap<(Bytes, ProducerId), Pending>,
+    offsets: BTreeMap<(Bytes, ProducerId), PendingOffset>,
     by_producer: BTreeSet<(ProducerId, Bytes)>,
     /// The transaction number in the latest marker of each producer that recently ended a transaction. `ended_at` holds the arrival times, for expiration.
     ended: BTreeMap<ProducerId, TransactionNumber>,
@@ -55,7 +55,7 @@ impl PendingOffsets {
         let (key, producer) = split_key(key)?;
         value.try_get_i16().ok().filter(|version| *version == VALUE)?;
         let (number, rank) = (TransactionNumber(value.try_get_i32().ok()?), value.try_get_u64().ok()?);
-        self.insert(key.clone(), producer, Pending { number, rank, value: Bytes::copy_from_slice(value) });
+        self.insert(key.clone(), producer, PendingOffset { number, rank, value: Bytes::copy_from_slice(value) });
         Some(key)
     }
 
@@ -68,10 +68,10 @@ impl PendingOffsets {
         number: TransactionNumber,
         out: &mut Vec<Record>,
     ) {
-        let rank = self.under(&key).map(|(_, pending)| pending.rank + 1).max().unwrap_or(0);
+        let rank = self.with_prefix(&key).map(|(_, pending)| pending.rank + 1).max().unwrap_or(0);
         let stored = [&VALUE.to_be_bytes()[..], &number.0.to_be_bytes(), &rank.to_be_bytes(), &value].concat();
         out.push(Record { key: stored_key(&key, producer), value: Some(stored.into()) });
-        self.insert(key, producer, Pending { number, rank, value });
+        self.insert(key, producer, PendingOffset { number, rank, value });
     }
 
     /// Applies a transaction marker by committing or dropping the transaction's pending offsets. Also drops offsets left over from the producer's earlier transactions, which the transaction coordinator has lost track of.
@@ -117,17 +117,17 @@ impl PendingOffsets {
 
     /// Returns whether any pending offset has a key that starts with `prefix`.
     pub(super) fn has_any(&self, prefix: &[u8]) -> bool {
-        !self.offsets.is_empty() && self.under(prefix).next().is_some()
+        !self.offsets.is_empty() && self.with_prefix(prefix).next().is_some()
     }
 
     /// Returns the offset keys that start with `prefix` and whose value in `committed` may still be changed by a transaction. This includes keys whose marker arrived in the current round, because `committed` does not reflect that marker yet.
     pub(super) fn unstable(&self, prefix: &[u8], committed: &LastValues) -> BTreeSet<Bytes> {
         let stored_prefix = stored_prefix(prefix);
         let stored = committed.with_prefix(&stored_prefix).filter_map(|(key, _)| Some(split_key(key)?.0));
-        stored.chain(self.under(prefix).map(|((key, _), _)| key.clone())).collect()
+        stored.chain(self.with_prefix(prefix).map(|((key, _), _)| key.clone())).collect()
     }
 
-    fn under(&self, prefix: &[u8]) -> impl Iterator<Item = (&(Bytes, ProducerId), &Pending)> {
+    fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = (&(Bytes, ProducerId), &PendingOffset)> {
         let from = self.offsets.range((Bytes::copy_from_slice(prefix), ProducerId(i64::MIN))..);
         from.take_while(|((key, _), _)| key.starts_with(prefix))
     }
@@ -137,13 +137,13 @@ impl PendingOffsets {
         if self.offsets.is_empty() {
             return;
         }
-        let earlier = self.under(prefix).filter(|(_, pending)| pending.rank <= rank);
+        let earlier = self.with_prefix(prefix).filter(|(_, pending)| pending.rank <= rank);
         for (_, (key, producer)) in earlier.map(|(of, pending)| (pending.rank, of.clone())).collect::<BTreeSet<_>>() {
             self.remove(key, producer, out);
         }
     }
 
-    fn insert(&mut self, key: Bytes, producer: ProducerId, pending: Pending) {
+    fn insert(&mut self, key: Bytes, producer: ProducerId, pending: PendingOffset) {
         self.by_producer.insert((producer, key.clone()));
         self.offsets.insert((key, producer), pending);
     }

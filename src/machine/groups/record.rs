@@ -147,7 +147,7 @@ pub enum Key {
         /// The group ID.
         group: Text,
         /// The part of the group's state that the record holds.
-        part: Part,
+        part: GroupPart,
     },
     /// A record type that this release does not know. Such records are preserved.
     Other(i16),
@@ -155,7 +155,7 @@ pub enum Key {
 
 /// Identifies which part of a consumer protocol group's state (KIP-848) a record holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum GroupPart {
     /// The group's epoch.
     Epoch,
     /// The epoch of the target assignment.
@@ -170,7 +170,7 @@ pub enum Part {
     Regex(Text),
 }
 
-impl Part {
+impl GroupPart {
     /// Returns the key version that identifies this record type.
     const fn number(&self) -> i16 {
         match self {
@@ -185,7 +185,7 @@ impl Part {
 }
 
 /// Returns the wire context for `version`, with flexible encoding from version `flexible_from` on.
-pub(in crate::machine) fn at(version: i16, flexible_from: i16) -> WireContext {
+pub(in crate::machine) fn wire_context(version: i16, flexible_from: i16) -> WireContext {
     WireContext { version, flexible: version >= flexible_from, nullable: false }
 }
 
@@ -193,7 +193,7 @@ pub(in crate::machine) fn at(version: i16, flexible_from: i16) -> WireContext {
 pub(in crate::machine) fn encode(version: i16, flexible_from: i16, value: &impl Wire) -> Bytes {
     let mut writer = Writer::with_capacity(64);
     writer.i16(version);
-    value.write(&mut writer, at(version, flexible_from)).expect("every field exists in the written version");
+    value.write(&mut writer, wire_context(version, flexible_from)).expect("every field exists in the written version");
     writer.into_bytes()
 }
 
@@ -212,20 +212,20 @@ pub(in crate::machine) const NEVER: i16 = i16::MAX;
 /// Returns an error if the key is corrupt.
 pub fn decode_key(bytes: &[u8]) -> Result<Key, DecodeError> {
     let (version, mut reader) = versioned(bytes)?;
-    let group = |reader: &mut Reader| GroupKey::read(reader, at(0, NEVER)).map(|key| key.group);
-    let named = |reader: &mut Reader, part: fn(Text) -> Part| {
-        let key = NamedKey::read(reader, at(0, NEVER))?;
+    let group = |reader: &mut Reader| GroupKey::read(reader, wire_context(0, NEVER)).map(|key| key.group);
+    let named = |reader: &mut Reader, part: fn(Text) -> GroupPart| {
+        let key = NamedKey::read(reader, wire_context(0, NEVER))?;
         Ok(Key::Consumer { group: key.group, part: part(key.name) })
     };
     Ok(match version {
-        version if OFFSET_KEYS.contains(&version) => Key::Offset(OffsetKey::read(&mut reader, at(0, NEVER))?),
-        GROUP_KEY => Key::Group(GroupKey::read(&mut reader, at(0, NEVER))?),
-        3 => Key::Consumer { group: group(&mut reader)?, part: Part::Epoch },
-        6 => Key::Consumer { group: group(&mut reader)?, part: Part::TargetEpoch },
-        5 => named(&mut reader, Part::Member)?,
-        7 => named(&mut reader, Part::Target)?,
-        8 => named(&mut reader, Part::Current)?,
-        16 => named(&mut reader, Part::Regex)?,
+        version if OFFSET_KEYS.contains(&version) => Key::Offset(OffsetKey::read(&mut reader, wire_context(0, NEVER))?),
+        GROUP_KEY => Key::Group(GroupKey::read(&mut reader, wire_context(0, NEVER))?),
+        3 => Key::Consumer { group: group(&mut reader)?, part: GroupPart::Epoch },
+        6 => Key::Consumer { group: group(&mut reader)?, part: GroupPart::TargetEpoch },
+        5 => named(&mut reader, GroupPart::Member)?,
+        7 => named(&mut reader, GroupPart::Target)?,
+        8 => named(&mut reader, GroupPart::Current)?,
+        16 => named(&mut reader, GroupPart::Regex)?,
         other => Key::Other(other),
     })
 }
@@ -257,11 +257,11 @@ pub fn group_key(group: &Text) -> Bytes {
 
 /// Encodes the key for one part of a consumer protocol group's state.
 #[must_use]
-pub fn part_key(group: &Text, part: &Part) -> Bytes {
+pub fn part_key(group: &Text, part: &GroupPart) -> Bytes {
     let group = group.clone();
     match part {
-        Part::Epoch | Part::TargetEpoch => encode_key(part.number(), &GroupKey { group }),
-        Part::Member(name) | Part::Target(name) | Part::Current(name) | Part::Regex(name) => {
+        GroupPart::Epoch | GroupPart::TargetEpoch => encode_key(part.number(), &GroupKey { group }),
+        GroupPart::Member(name) | GroupPart::Target(name) | GroupPart::Current(name) | GroupPart::Regex(name) => {
             encode_key(part.number(), &NamedKey { group, name: name.clone() })
         }
     }
@@ -271,13 +271,13 @@ pub fn part_key(group: &Text, part: &Part) -> Bytes {
 fn encode_key(number: i16, key: &impl Wire) -> Bytes {
     let mut writer = Writer::with_capacity(64);
     writer.i16(number);
-    key.write(&mut writer, at(0, NEVER)).expect("every key field exists in version 0");
+    key.write(&mut writer, wire_context(0, NEVER)).expect("every key field exists in version 0");
     writer.into_bytes()
 }
 
 /// A decoded committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommittedOffset {
     /// The offset of the next record to read.
     pub offset: Offset,
     /// The leader epoch of the last record read, or -1.
@@ -292,7 +292,7 @@ pub struct Committed {
     pub topic: Option<TopicId>,
 }
 
-impl Committed {
+impl CommittedOffset {
     /// Encodes the record's value.
     #[must_use]
     pub fn encode(&self) -> Bytes {
@@ -314,7 +314,7 @@ impl Committed {
     /// Returns an error if the value is corrupt or was written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (version, mut reader) = versioned(bytes)?;
-        let value = OffsetValue::read(&mut reader, at(version, OFFSET_VALUE))?;
+        let value = OffsetValue::read(&mut reader, wire_context(version, OFFSET_VALUE))?;
         Ok(Self {
             offset: Offset(value.offset),
             leader_epoch: value.leader_epoch,
@@ -341,7 +341,7 @@ impl GroupValue {
     /// Returns an error if the value is corrupt or was written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (version, mut reader) = versioned(bytes)?;
-        Self::read(&mut reader, at(version, GROUP_VALUE_TAGGED))
+        Self::read(&mut reader, wire_context(version, GROUP_VALUE_TAGGED))
     }
 }
 
@@ -362,7 +362,7 @@ mod tests {
         assert!(!key.starts_with(&offsets_of(&text("h"))));
         assert!(key.starts_with(&offsets_of_topic(&text("g"), &text("to"))));
         assert!(!key.starts_with(&offsets_of_topic(&text("g"), &text("t"))));
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: Offset(5),
             leader_epoch: 2,
             metadata: text("m"),
@@ -379,8 +379,8 @@ mod tests {
             [(None, None, 3), (Some(Timestamp(12)), None, -1), (None, Some(TopicId([3; 16])), -1)]
         {
             let metadata = text("what the client keeps");
-            let committed = Committed { offset: Offset(5), leader_epoch, metadata, at: Timestamp(9), expires, topic };
-            assert_eq!(Committed::decode(&committed.encode()).unwrap(), committed);
+            let committed = CommittedOffset { offset: Offset(5), leader_epoch, metadata, at: Timestamp(9), expires, topic };
+            assert_eq!(CommittedOffset::decode(&committed.encode()).unwrap(), committed);
         }
         let member = MemberValue {
             member_id: text("a-1"),
@@ -413,12 +413,12 @@ mod tests {
     fn each_part_of_a_group_has_a_key_of_its_own() {
         let name = || text("m");
         let parts = [
-            (Part::Epoch, &b"\0\x03\0\x01g"[..]),
-            (Part::TargetEpoch, b"\0\x06\0\x01g"),
-            (Part::Member(name()), b"\0\x05\0\x01g\0\x01m"),
-            (Part::Target(name()), b"\0\x07\0\x01g\0\x01m"),
-            (Part::Current(name()), b"\0\x08\0\x01g\0\x01m"),
-            (Part::Regex(name()), b"\0\x10\0\x01g\0\x01m"),
+            (GroupPart::Epoch, &b"\0\x03\0\x01g"[..]),
+            (GroupPart::TargetEpoch, b"\0\x06\0\x01g"),
+            (GroupPart::Member(name()), b"\0\x05\0\x01g\0\x01m"),
+            (GroupPart::Target(name()), b"\0\x07\0\x01g\0\x01m"),
+            (GroupPart::Current(name()), b"\0\x08\0\x01g\0\x01m"),
+            (GroupPart::Regex(name()), b"\0\x10\0\x01g\0\x01m"),
         ];
         for (part, bytes) in parts {
             assert_eq!(&part_key(&text("g"), &part)[..], bytes);

@@ -14,7 +14,7 @@ pub trait Topics {
     /// Returns a number that changes whenever a topic may have changed.
     fn version(&self) -> u64;
     /// Returns the topic that currently has the given name.
-    fn find(&self, name: &str) -> Option<KnownTopic>;
+    fn find(&self, name: &str) -> Option<TopicInfo>;
     /// Returns the name of a topic.
     fn name(&self, id: TopicId) -> Option<Text>;
     /// Returns the names of all topics.
@@ -22,14 +22,14 @@ pub trait Topics {
     /// Returns the names of the topics that were created, deleted or expanded since `version`, or `None` if these changes are unknown.
     fn names_since(&self, version: u64) -> Option<Vec<Text>>;
     /// Returns whether ACLs hide a topic from a client. An ACL change also changes `version` and makes `names_since` return `None`.
-    fn is_hidden(&self, _name: &str, _from: &Viewer) -> bool {
+    fn is_hidden(&self, _name: &str, _from: &AclIdentity) -> bool {
         false
     }
 }
 
 /// The identity of a client, used to check which topics its ACLs allow it to see.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Viewer {
+pub struct AclIdentity {
     /// The client's principal.
     pub principal: Text,
     /// The client's IP address.
@@ -38,7 +38,7 @@ pub struct Viewer {
 
 /// The ID and partition count of an existing topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KnownTopic {
+pub struct TopicInfo {
     /// The topic ID.
     pub id: TopicId,
     /// The number of partitions.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::answer::{Answer, Effects};
+use super::answer::{GroupResponse, Effects};
 use super::classic::{self, JoinRequest, MemberIdentity, SyncRequest};
 use super::consumer::heartbeat::PendingHeartbeat;
-use super::consumer::{self, Refusal};
+use super::consumer::{self, GroupError};
 use super::group::Group;
-use super::loading::GroupLoading;
+use super::loading::GroupLoader;
 use super::pending::PendingOffsets;
 use super::record::{Record, group_key, offsets_of};
 use super::setup::{Limits, Setup, Topics};
@@ -49,11 +49,11 @@ impl fmt::Debug for GroupShard {
 }
 
 impl Shard for GroupShard {
-    type Answer = Answer;
+    type Answer = GroupResponse;
     type Setup = Setup;
-    type Loading = GroupLoading;
+    type Loading = GroupLoader;
 
-    fn new(mut loaded: GroupLoading, setup: Setup) -> (Self, Vec<String>) {
+    fn new(mut loaded: GroupLoader, setup: Setup) -> (Self, Vec<String>) {
         let pending = std::mem::take(&mut loaded.pending);
         let (groups, unreadable) = loaded.end(setup.limits.consumer_session_ms);
         let deadlines = groups.iter().filter_map(|(id, group)| Some((group.next_deadline()?, id.clone()))).collect();
@@ -68,7 +68,7 @@ impl Shard for GroupShard {
     fn expire(&mut self, now: Now, heard_until: Moment, out: &mut Effects) {
         while let Some((_, id)) = self.deadlines.first().cloned().filter(|(at, _)| *at <= heard_until) {
             let limits = self.limits;
-            let next = self.with(&id, |group, topics| {
+            let next = self.with_group(&id, |group, topics| {
                 match group {
                     Group::Classic(group) => group.expire(now, heard_until, &limits, out),
                     Group::Consumer(group) => group.expire(now, heard_until, topics, out),
@@ -105,13 +105,13 @@ impl GroupShard {
         topics: Arc<dyn Topics + Send + Sync>,
     ) -> (Self, Vec<String>) {
         use crate::machine::shard::Loading;
-        let mut loading = GroupLoading::new(now);
+        let mut loading = GroupLoader::new(now);
         while loading.go_on(values, usize::MAX) {}
         Self::new(loading, Setup { limits, topics })
     }
 
     /// Runs `change` on a group and updates the group's deadline. Returns `None` if the group does not exist.
-    pub(super) fn with<T>(&mut self, id: &Text, change: impl FnOnce(&mut Group, &dyn Topics) -> T) -> Option<T> {
+    pub(super) fn with_group<T>(&mut self, id: &Text, change: impl FnOnce(&mut Group, &dyn Topics) -> T) -> Option<T> {
         let group = self.groups.get_mut(id)?;
         let before = group.next_deadline();
         let changed = change(group, &*self.topics);
@@ -131,7 +131,7 @@ impl GroupShard {
 
     /// Adds a group, replacing any existing group with the same ID.
     pub(super) fn put(&mut self, id: &Text, group: Group) {
-        self.take_out(id);
+        self.remove_group(id);
         self.deadlines.extend(group.next_deadline().map(|at| (at, id.clone())));
         self.groups.insert(id.clone(), group);
     }
@@ -142,7 +142,7 @@ impl GroupShard {
         if !self.groups.get(id).is_some_and(is_due) {
             return;
         }
-        let Some(Group::Consumer(group)) = self.take_out(id) else { return };
+        let Some(Group::Consumer(group)) = self.remove_group(id) else { return };
         let group = group.into_classic(now, &self.limits, &*self.topics, out);
         self.put(id, Group::Classic(group));
     }
@@ -160,28 +160,28 @@ impl GroupShard {
             None
         };
         if let Some(code) = code {
-            return out.answer(join.ticket, join.refused(code));
+            return out.respond(join.ticket, join.error_response(code));
         }
 
         let is_new = !self.groups.contains_key(id);
         if is_new {
             self.put(id, Group::Classic(classic::Group::new(id.clone(), now)));
         } else if let Err(code) = self.convert_empty_to_classic(now, id, &join, out) {
-            return out.answer(join.ticket, join.refused(code));
+            return out.respond(join.ticket, join.error_response(code));
         }
 
         let limits = self.limits;
-        self.with(id, |group, topics| match group {
+        self.with_group(id, |group, topics| match group {
             Group::Classic(group) => group.join(now, &limits, join, out),
             Group::Consumer(group) => {
                 let joined = group.join(now, &limits, &join, topics, out);
-                out.answer(join.ticket, joined.unwrap_or_else(|code| join.refused(code)));
+                out.respond(join.ticket, joined.unwrap_or_else(|code| join.error_response(code)));
             }
         });
 
         self.downgrade_if_due(now, id, out);
         if is_new && matches!(self.groups.get(id), Some(Group::Classic(group)) if group.is_vacant()) {
-            self.take_out(id);
+            self.remove_group(id);
         }
     }
 
@@ -202,7 +202,7 @@ impl GroupShard {
         }
 
         let since = group.since();
-        if let Some(Group::Consumer(group)) = self.take_out(id) {
+        if let Some(Group::Consumer(group)) = self.remove_group(id) {
             let group = group.into_classic(Now { wall: since, ..now }, &self.limits, &*self.topics, out);
             self.put(id, Group::Classic(group));
         }
@@ -213,40 +213,40 @@ impl GroupShard {
     pub fn sync(&mut self, now: Now, id: &Text, sync: SyncRequest, out: &mut Effects) {
         let ticket = sync.ticket;
         let refused = |error_code| SyncGroupResponse { error_code, ..SyncGroupResponse::default() };
-        let found = self.with(id, |group, topics| match group {
+        let found = self.with_group(id, |group, topics| match group {
             Group::Classic(group) => group.sync(now, sync, out),
-            Group::Consumer(group) => out.answer(ticket, group.sync(now, &sync, topics).unwrap_or_else(refused)),
+            Group::Consumer(group) => out.respond(ticket, group.sync(now, &sync, topics).unwrap_or_else(refused)),
         });
         if found.is_none() {
-            out.answer(ticket, refused(ErrorCode::UNKNOWN_MEMBER_ID));
+            out.respond(ticket, refused(ErrorCode::UNKNOWN_MEMBER_ID));
         }
     }
 
     /// Handles Heartbeat.
     pub fn heartbeat(&mut self, now: Now, id: &Text, ticket: Ticket, member: &MemberIdentity, out: &mut Effects) {
-        let code = self.with(id, |group, _| match group {
+        let code = self.with_group(id, |group, _| match group {
             Group::Classic(group) => group.heartbeat(now, member),
             Group::Consumer(group) => group.classic_heartbeat(now, member),
         });
-        out.answer(ticket, code.unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID));
+        out.respond(ticket, code.unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID));
     }
 
     /// Handles LeaveGroup for the given (member ID, instance ID) pairs.
     pub fn leave(&mut self, now: Now, id: &Text, ticket: Ticket, members: &[(Text, Option<Text>)], out: &mut Effects) {
         let limits = self.limits;
-        let left = self.with(id, |group, topics| match group {
+        let left = self.with_group(id, |group, topics| match group {
             Group::Classic(group) => {
                 let mut leave = |(member, instance): &(Text, Option<Text>)| {
                     group.leave(now, &limits, member, instance.as_ref(), out)
                 };
                 let codes = members.iter().map(&mut leave).collect::<Vec<_>>();
-                group.remember_leave(&codes, out);
+                group.persist_after_leave(&codes, out);
                 codes
             }
             Group::Consumer(group) => group.classic_leave(now, members, topics, out),
         });
         self.downgrade_if_due(now, id, out);
-        out.answer(ticket, Answer::Left(left));
+        out.respond(ticket, GroupResponse::Left(left));
     }
 
     /// Handles ConsumerGroupHeartbeat.
@@ -254,12 +254,12 @@ impl GroupShard {
         let ticket = beat.ticket;
         let told = self.try_consumer_heartbeat(now, id, beat, out);
         self.downgrade_if_due(now, id, out);
-        let refused = |refusal: Refusal| ConsumerGroupHeartbeatResponse {
+        let refused = |refusal: GroupError| ConsumerGroupHeartbeatResponse {
             error_code: refusal.code,
             error_message: Some(refusal.message.into()),
             ..ConsumerGroupHeartbeatResponse::default()
         };
-        out.answer(ticket, told.unwrap_or_else(refused));
+        out.respond(ticket, told.unwrap_or_else(refused));
     }
 
     fn try_consumer_heartbeat(
@@ -268,14 +268,14 @@ impl GroupShard {
         id: &Text,
         beat: PendingHeartbeat,
         out: &mut Effects,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         let mut heartbeat = beat.heartbeat;
         heartbeat.check(id, beat.must_have_id)?;
         let limits = self.limits;
 
         if heartbeat.leaves() {
             self.consumers(id)?;
-            let left = self.with(id, |group, topics| match group {
+            let left = self.with_group(id, |group, topics| match group {
                 Group::Consumer(group) => group.leave(now, &heartbeat, topics, out),
                 Group::Classic(_) => Err(not_consumers(id)),
             });
@@ -291,14 +291,14 @@ impl GroupShard {
             Err(_) => self.create_or_migrate(now, id, &heartbeat, out)?,
         }
 
-        let told = self.with(id, |group, topics| match group {
+        let told = self.with_group(id, |group, topics| match group {
             Group::Consumer(group) => Ok(group.heartbeat(now, &limits, &heartbeat, topics, out)),
             Group::Classic(_) => Err(not_consumers(id)),
         });
         told.unwrap_or_else(|| Err(no_group(id)))
     }
 
-    fn consumers(&self, id: &Text) -> Result<&consumer::Group, Refusal> {
+    fn consumers(&self, id: &Text) -> Result<&consumer::Group, GroupError> {
         match self.groups.get(id) {
             Some(Group::Consumer(group)) => Ok(group),
             Some(Group::Classic(_)) => Err(not_consumers(id)),
@@ -313,16 +313,16 @@ impl GroupShard {
         id: &Text,
         heartbeat: &consumer::Heartbeat,
         out: &mut Effects,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), GroupError> {
         let limits = self.limits;
         let group = match self.groups.get_mut(id) {
             Some(Group::Classic(classic)) if classic.state() != classic::State::Empty => {
                 let group = consumer::Group::from_classic(id, classic, &limits, now, &*self.topics);
-                let refused = |consumer::NoMigration(message)| Refusal { code: ErrorCode::GROUP_ID_NOT_FOUND, message };
+                let refused = |consumer::MigrationError(message)| GroupError { code: ErrorCode::GROUP_ID_NOT_FOUND, message };
                 let group = group.map_err(refused)?;
                 group.check_heartbeat(heartbeat, &limits)?;
-                classic.refuse_all(out);
-                group.remember_upgrade(now, out);
+                classic.fail_waiting_requests(out);
+                group.write_upgrade_records(now, out);
                 group
             }
             found => {
@@ -393,18 +393,18 @@ impl GroupShard {
                 let keys = values.with_prefix(&prefix).map(|(key, _)| Bytes::copy_from_slice(key));
                 out.records.extend(keys.map(|key| Record { key, value: None }));
                 self.pending.supersede(&prefix, &mut out.records);
-                self.forget(id, values, out);
+                self.delete_group_records(id, values, out);
                 ErrorCode::NONE
             }
             Some(false) => ErrorCode::NON_EMPTY_GROUP,
         };
-        out.answer(ticket, code);
+        out.respond(ticket, code);
     }
 
     /// Deletes an empty group but keeps its offsets.
-    pub(super) fn forget(&mut self, id: &Text, values: &LastValues, out: &mut Effects) {
-        match self.take_out(id) {
-            Some(Group::Consumer(group)) => group.forget_all(out),
+    pub(super) fn delete_group_records(&mut self, id: &Text, values: &LastValues, out: &mut Effects) {
+        match self.remove_group(id) {
+            Some(Group::Consumer(group)) => group.delete_all_records(out),
             Some(Group::Classic(_)) | None => {}
         }
         let key = group_key(id);
@@ -413,7 +413,7 @@ impl GroupShard {
         }
     }
 
-    fn take_out(&mut self, id: &Text) -> Option<Group> {
+    fn remove_group(&mut self, id: &Text) -> Option<Group> {
         let group = self.groups.remove(id)?;
         if let Some(at) = group.next_deadline() {
             self.deadlines.remove(&(at, id.clone()));
@@ -422,10 +422,10 @@ impl GroupShard {
     }
 }
 
-fn no_group(id: &Text) -> Refusal {
-    Refusal { code: ErrorCode::GROUP_ID_NOT_FOUND, message: format!("Group {id} not found.") }
+fn no_group(id: &Text) -> GroupError {
+    GroupError { code: ErrorCode::GROUP_ID_NOT_FOUND, message: format!("Group {id} not found.") }
 }
 
-fn not_consumers(id: &Text) -> Refusal {
-    Refusal { code: ErrorCode::GROUP_ID_NOT_FOUND, message: format!("Group {id} is not a consumer group.") }
+fn not_consumers(id: &Text) -> GroupError {
+    GroupError { code: ErrorCode::GROUP_ID_NOT_FOUND, message: format!("Group {id} is not a consumer group.") }
 }

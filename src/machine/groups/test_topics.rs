@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::setup::{KnownTopic, Topics, Viewer};
+use super::setup::{TopicInfo, Topics, AclIdentity};
 use crate::ids::TopicId;
 use crate::protocol::value::Text;
 use crate::sync::Mutex;
@@ -16,7 +16,7 @@ pub(super) struct TestTopics {
 
 #[derive(Debug, Default)]
 struct State {
-    topics: BTreeMap<String, KnownTopic>,
+    topics: BTreeMap<String, TopicInfo>,
     /// The name of the topic that changed at each version.
     changed: Vec<String>,
     /// The oldest version from which changes are still reported.
@@ -46,7 +46,7 @@ impl TestTopics {
     pub(super) fn set(&self, name: &str, partitions: i32) {
         let mut state = self.state.lock();
         state.changed.push(name.to_owned());
-        state.topics.insert(name.to_owned(), KnownTopic { id: id(name, 1), partitions });
+        state.topics.insert(name.to_owned(), TopicInfo { id: id(name, 1), partitions });
     }
 
     pub(super) fn delete(&self, name: &str) {
@@ -79,7 +79,7 @@ impl Topics for TestTopics {
         u64::try_from(self.state.lock().changed.len()).unwrap()
     }
 
-    fn find(&self, name: &str) -> Option<KnownTopic> {
+    fn find(&self, name: &str) -> Option<TopicInfo> {
         self.state.lock().topics.get(name).copied()
     }
 
@@ -94,7 +94,7 @@ impl Topics for TestTopics {
         state.topics.keys().map(|name| name.as_str().into()).collect()
     }
 
-    fn is_hidden(&self, name: &str, from: &Viewer) -> bool {
+    fn is_hidden(&self, name: &str, from: &AclIdentity) -> bool {
         self.state.lock().hidden.iter().any(|(principal, topic)| from.principal == *principal && *topic == name)
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::answer::Effects;
 use super::classic;
 use super::group::Group;
-use super::offsets::Commit;
+use super::offsets::OffsetCommit;
 use super::pending::MARKERS_KEPT_MS;
 use super::record::{Key, decode_key, offset_key, offsets_of};
 use super::shard::GroupShard;
@@ -18,7 +18,7 @@ use crate::protocol::value::Text;
 
 /// The transaction coordinator's confirmation that a transaction was ongoing and included this group's offsets partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Verified {
+pub struct VerifiedTransaction {
     /// The transaction's producer ID.
     pub producer: ProducerId,
     /// The transaction number.
@@ -33,8 +33,8 @@ impl GroupShard {
         &mut self,
         now: Now,
         id: &Text,
-        commit: Commit,
-        verified: Verified,
+        commit: OffsetCommit,
+        verified: VerifiedTransaction,
         out: &mut Effects,
     ) {
         let checked = self.check_in_transaction(now, id, &commit, verified);
@@ -47,15 +47,15 @@ impl GroupShard {
                 self.pending.add(key, committed.encode(), verified.producer, verified.number, &mut out.records);
             }
         }
-        out.answer(commit.ticket, checked.err().unwrap_or(ErrorCode::NONE));
+        out.respond(commit.ticket, checked.err().unwrap_or(ErrorCode::NONE));
     }
 
     fn check_in_transaction(
         &mut self,
         now: Now,
         id: &Text,
-        commit: &Commit,
-        verified: Verified,
+        commit: &OffsetCommit,
+        verified: VerifiedTransaction,
     ) -> Result<(), ErrorCode> {
         // The transaction's marker can arrive at any time after the verification. If the verification is older than this shard or than the remembered markers, the marker may have been missed, and the offsets would stay pending forever.
         if verified.age_ms >= now.moment.0.min(MARKERS_KEPT_MS) {
@@ -68,7 +68,7 @@ impl GroupShard {
         let member = &commit.member;
         // Producers that predate KIP-447 do not identify the member that consumed the records.
         let names_no_member = member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none();
-        let checked = self.with(id, |group, _| match group {
+        let checked = self.with_group(id, |group, _| match group {
             _ if names_no_member || (member.generation < 0 && group.is_empty()) => Ok(()),
             Group::Classic(group) => group.check_generation(member),
             Group::Consumer(group) => group.check_commit(member, true, commit.partitions()),

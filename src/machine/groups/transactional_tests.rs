@@ -1,15 +1,15 @@
 use super::*;
 use crate::ids::{Offset, ProducerIdentity, Timestamp};
 use crate::machine::groups::classic::MemberIdentity;
-use crate::machine::groups::record::Committed;
+use crate::machine::groups::record::CommittedOffset;
 use crate::machine::groups::test_topics::TestTopics;
-use crate::machine::groups::{Answer, Limits};
+use crate::machine::groups::{GroupResponse, Limits};
 use crate::machine::shard::{Moment, Shard, Ticket};
 
 const NOW: Now = Now { moment: Moment(100), wall: Timestamp(0) };
 
-fn commit(offset: i64) -> Commit {
-    let committed = Committed {
+fn commit(offset: i64) -> OffsetCommit {
+    let committed = CommittedOffset {
         offset: Offset(offset),
         leader_epoch: -1,
         metadata: Text::default(),
@@ -18,7 +18,7 @@ fn commit(offset: i64) -> Commit {
         topic: None,
     };
     let member = MemberIdentity { generation: -1, ..MemberIdentity::default() };
-    Commit {
+    OffsetCommit {
         ticket: Ticket(0),
         member,
         offsets: vec![("t".into(), PartitionIndex(0), committed)],
@@ -41,7 +41,7 @@ fn take(shard: &mut GroupShard, step: Step, age_ms: u64) -> Effects {
     match step {
         Plain(offset) => shard.commit_offsets(NOW, &group, commit(offset), &mut out),
         Pend(producer, number, offset) => {
-            let verified = Verified { producer: ProducerId(producer), number: TransactionNumber(number), age_ms };
+            let verified = VerifiedTransaction { producer: ProducerId(producer), number: TransactionNumber(number), age_ms };
             shard.commit_in_transaction(NOW, &group, commit(offset), verified, &mut out);
         }
         End(producer, number, commits) => {
@@ -73,7 +73,7 @@ fn after(steps: &[Step]) -> (i64, bool) {
     let values = stored(steps);
     let value = values.get(&offset_key(&"g".into(), &"t".into(), PartitionIndex(0)));
     (
-        value.map_or(-1, |value| Committed::decode(value).unwrap().offset.0),
+        value.map_or(-1, |value| CommittedOffset::decode(value).unwrap().offset.0),
         load(&values).unstable(&"g".into(), None, &values).is_empty(),
     )
 }
@@ -111,6 +111,6 @@ fn a_commit_that_its_marker_may_have_overtaken_is_refused() {
         [(1, 0, ErrorCode::INVALID_TXN_STATE), (2, NOW.moment.0, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)]
     {
         let out = take(&mut shard, Pend(producer, 1, 9), age_ms);
-        assert_eq!((out.records, out.answers), (vec![], vec![(Ticket(0), Answer::Code(code))]));
+        assert_eq!((out.records, out.answers), (vec![], vec![(Ticket(0), GroupResponse::Code(code))]));
     }
 }

@@ -1,6 +1,6 @@
 //! The state transitions of one transactional ID in response to requests and timeouts.
 
-use super::request::{Answer, Join};
+use super::request::{TxnResponse, AddPartitions};
 use super::transaction::{Partitions, State, Transaction};
 use crate::ids::{ProducerEpoch, ProducerId, ProducerIdentity, Timestamp};
 use crate::protocol::error_code::ErrorCode;
@@ -9,17 +9,17 @@ use crate::protocol::error_code::ErrorCode;
 const FENCING_ONLY: ProducerEpoch = ProducerEpoch(i16::MAX);
 
 /// The outcome of applying a request to a transaction.
-pub(super) enum Decided {
+pub(super) enum RequestOutcome {
     /// The state changed and must be persisted before the response is sent.
-    Changed(Answer),
+    Changed(TxnResponse),
     /// The state did not change.
-    Unchanged(Answer),
+    Unchanged(TxnResponse),
     /// The request must wait until the previous transaction's markers are delivered.
     AfterMarkers,
 }
 
-const fn refuse(code: ErrorCode) -> Decided {
-    Decided::Unchanged(Answer::Code(code))
+const fn reject(code: ErrorCode) -> RequestOutcome {
+    RequestOutcome::Unchanged(TxnResponse::Code(code))
 }
 
 impl Transaction {
@@ -29,44 +29,44 @@ impl Transaction {
         timeout_ms: i32,
         expected: Option<ProducerIdentity>,
         spare: Option<ProducerId>,
-    ) -> Decided {
+    ) -> RequestOutcome {
         let is_retry = expected.is_some() && expected == self.previous;
         if !is_retry && expected.is_some_and(|expected| expected != self.producer) {
-            return refuse(ErrorCode::PRODUCER_FENCED);
+            return reject(ErrorCode::PRODUCER_FENCED);
         }
 
         match self.state {
-            State::Prepare { .. } => Decided::AfterMarkers,
+            State::Prepare { .. } => RequestOutcome::AfterMarkers,
             State::Ongoing => {
                 self.fence(expected);
-                Decided::Changed(Answer::Code(ErrorCode::CONCURRENT_TRANSACTIONS))
+                RequestOutcome::Changed(TxnResponse::Code(ErrorCode::CONCURRENT_TRANSACTIONS))
             }
             State::Empty | State::Complete { .. } => {
                 let wanted = if is_retry { self.producer } else { self.bumped() };
-                let Some(producer) = usable(wanted, spare) else { return Decided::Unchanged(Answer::NeedsProducerId) };
+                let Some(producer) = usable(wanted, spare) else { return RequestOutcome::Unchanged(TxnResponse::NeedsProducerId) };
                 *self = Self { producer, previous: expected, timeout_ms, number: self.number, ..Self::default() };
-                Decided::Changed(Answer::Producer(producer))
+                RequestOutcome::Changed(TxnResponse::Producer(producer))
             }
         }
     }
 
     /// Adds partitions to the transaction, or only verifies that it includes them. At most `room` partitions may be added.
-    pub(super) fn join(&mut self, join: &Join, room: usize, now: Timestamp) -> Decided {
+    pub(super) fn join(&mut self, join: &AddPartitions, room: usize, now: Timestamp) -> RequestOutcome {
         if let Err(code) = self.check(join.producer) {
-            return refuse(code);
+            return reject(code);
         }
 
         let is_ongoing = self.state == State::Ongoing;
         let asked = join.partitions.iter().map(|(id, _)| id);
         let lacking: Vec<_> = asked.filter(|id| !is_ongoing || !self.partitions.contains(*id)).collect();
         if lacking.is_empty() || !join.adds {
-            return Decided::Unchanged(Answer::Joined(self.number, lacking));
+            return RequestOutcome::Unchanged(TxnResponse::Joined(self.number, lacking));
         }
         if matches!(self.state, State::Prepare { .. }) {
-            return Decided::AfterMarkers;
+            return RequestOutcome::AfterMarkers;
         }
         if lacking.len() > room {
-            return refuse(ErrorCode::CONCURRENT_TRANSACTIONS);
+            return reject(ErrorCode::CONCURRENT_TRANSACTIONS);
         }
 
         if !is_ongoing {
@@ -74,24 +74,24 @@ impl Transaction {
                 (State::Ongoing, self.number.next(), Some(now), None);
         }
         join.partitions.iter().for_each(|(id, name)| self.partitions.insert(id, name));
-        Decided::Changed(Answer::Joined(self.number, Vec::new()))
+        RequestOutcome::Changed(TxnResponse::Joined(self.number, Vec::new()))
     }
 
     /// Handles EndTxn under transaction protocol V1, in which the producer keeps its epoch.
-    pub(super) fn end(&mut self, producer: ProducerIdentity, commits: bool) -> Decided {
-        let done = Answer::Producer(producer);
+    pub(super) fn end(&mut self, producer: ProducerIdentity, commits: bool) -> RequestOutcome {
+        let done = TxnResponse::Producer(producer);
         // After a restart, Flink retries a V2 commit using the V1 protocol and the pre-commit epoch.
         if commits && self.previous == Some(producer) && self.state.outcome() == Some(true) {
-            return Decided::Unchanged(done);
+            return RequestOutcome::Unchanged(done);
         }
         match (self.check(producer), self.state) {
-            (Err(code), _) => refuse(code),
+            (Err(code), _) => reject(code),
             (Ok(()), State::Ongoing) => {
                 self.state = State::Prepare { commits, marked: producer };
-                Decided::Changed(done)
+                RequestOutcome::Changed(done)
             }
-            (Ok(()), state) if state.outcome() == Some(commits) => Decided::Unchanged(done),
-            (Ok(()), _) => refuse(ErrorCode::INVALID_TXN_STATE),
+            (Ok(()), state) if state.outcome() == Some(commits) => RequestOutcome::Unchanged(done),
+            (Ok(()), _) => reject(ErrorCode::INVALID_TXN_STATE),
         }
     }
 
@@ -101,37 +101,37 @@ impl Transaction {
         producer: ProducerIdentity,
         commits: bool,
         spare: Option<ProducerId>,
-    ) -> Decided {
+    ) -> RequestOutcome {
         if self.previous == Some(producer) {
-            return self.end_again(commits, spare);
+            return self.retry_end(commits, spare);
         }
         if let Err(code) = self.check(producer) {
-            return refuse(code);
+            return reject(code);
         }
 
         let marked = self.bumped();
         let state = match self.state {
             State::Ongoing => State::Prepare { commits, marked },
-            _ if commits => return refuse(ErrorCode::INVALID_TXN_STATE),
-            State::Prepare { .. } => return Decided::AfterMarkers,
+            _ if commits => return reject(ErrorCode::INVALID_TXN_STATE),
+            State::Prepare { .. } => return RequestOutcome::AfterMarkers,
             // Allow an abort without an ongoing transaction, because the producer cannot know whether one of its batches started one. The epoch bump fences any batch that is still in flight.
             State::Empty | State::Complete { .. } => State::Complete { commits },
         };
-        let Some(next) = usable(marked, spare) else { return Decided::Unchanged(Answer::NeedsProducerId) };
+        let Some(next) = usable(marked, spare) else { return RequestOutcome::Unchanged(TxnResponse::NeedsProducerId) };
         (self.state, self.producer, self.previous) = (state, next, Some(producer));
-        Decided::Changed(Answer::Producer(next))
+        RequestOutcome::Changed(TxnResponse::Producer(next))
     }
 
     /// Handles a V2 EndTxn for a transaction that has already ended, either through an earlier attempt of the same request or by timing out.
-    fn end_again(&mut self, commits: bool, spare: Option<ProducerId>) -> Decided {
+    fn retry_end(&mut self, commits: bool, spare: Option<ProducerId>) -> RequestOutcome {
         match (self.state.outcome(), usable(self.producer, spare)) {
-            (None, _) => refuse(ErrorCode::PRODUCER_FENCED),
-            (Some(outcome), _) if outcome != commits => refuse(ErrorCode::INVALID_TXN_STATE),
-            (_, None) => Decided::Unchanged(Answer::NeedsProducerId),
-            (_, Some(next)) if next == self.producer => Decided::Unchanged(Answer::Producer(next)),
+            (None, _) => reject(ErrorCode::PRODUCER_FENCED),
+            (Some(outcome), _) if outcome != commits => reject(ErrorCode::INVALID_TXN_STATE),
+            (_, None) => RequestOutcome::Unchanged(TxnResponse::NeedsProducerId),
+            (_, Some(next)) if next == self.producer => RequestOutcome::Unchanged(TxnResponse::Producer(next)),
             (_, Some(next)) => {
                 self.producer = next;
-                Decided::Changed(Answer::Producer(next))
+                RequestOutcome::Changed(TxnResponse::Producer(next))
             }
         }
     }

@@ -10,6 +10,6 @@ mod request;
 mod shard;
 mod transaction;
 
-pub use request::{Answer, Join, Request};
-pub use shard::{Debt, Limits, Setup, TransactionShard};
+pub use request::{TxnResponse, AddPartitions, Request};
+pub use shard::{PendingMarkers, Limits, Setup, TransactionShard};
 pub use transaction::{Partitions, State, Transaction};

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::transaction::{Partitions, State, Transaction};
 use crate::ids::{PartitionId, PartitionIndex, ProducerIdentity, Timestamp, TopicId, TransactionNumber};
-use crate::machine::groups::record::{NEVER, at, encode, versioned};
+use crate::machine::groups::record::{NEVER, wire_context, encode, versioned};
 use crate::protocol::primitive::DecodeError;
 use crate::protocol::value::Text;
 use crate::protocol::wire::{Wire, message};
@@ -53,7 +53,7 @@ message! {
 
 /// An error from decoding a `__transaction_state` record.
 #[derive(Debug, thiserror::Error)]
-pub enum Unreadable {
+pub enum RecordDecodeError {
     /// The record is corrupt.
     #[error(transparent)]
     Damaged(#[from] DecodeError),
@@ -97,14 +97,14 @@ pub fn value(of: &Transaction) -> Bytes {
 ///
 /// # Errors
 /// Returns an error if the record is corrupt or was written by a newer release.
-pub fn decode(key: &[u8], value: &[u8]) -> Result<(Text, Transaction), Unreadable> {
+pub fn decode(key: &[u8], value: &[u8]) -> Result<(Text, Transaction), RecordDecodeError> {
     let id = match versioned(key)? {
-        (KEY, mut reader) => Text::read(&mut reader, at(KEY, NEVER))?.detached(),
-        (other, _) => return Err(Unreadable::Unknown("key version", other)),
+        (KEY, mut reader) => Text::read(&mut reader, wire_context(KEY, NEVER))?.detached(),
+        (other, _) => return Err(RecordDecodeError::Unknown("key version", other)),
     };
     let value = match versioned(value)? {
-        (VALUE, mut reader) => TransactionValue::read(&mut reader, at(VALUE, VALUE))?,
-        (other, _) => return Err(Unreadable::Unknown("value version", other)),
+        (VALUE, mut reader) => TransactionValue::read(&mut reader, wire_context(VALUE, VALUE))?,
+        (other, _) => return Err(RecordDecodeError::Unknown("value version", other)),
     };
 
     let named = ProducerIdentity::new(value.producer_id, value.producer_epoch);
@@ -113,7 +113,7 @@ pub fn decode(key: &[u8], value: &[u8]) -> Result<(Text, Transaction), Unreadabl
         1 => State::Ongoing,
         2 | 3 => State::Prepare { commits: value.status == 2, marked: named },
         4 | 5 => State::Complete { commits: value.status == 4 },
-        other => return Err(Unreadable::Unknown("state", other.into())),
+        other => return Err(RecordDecodeError::Unknown("state", other.into())),
     };
     let mut partitions = Partitions::default();
     for topic in value.topics.iter().flatten() {

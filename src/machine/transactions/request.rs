@@ -15,7 +15,7 @@ pub enum Request {
         expected: Option<ProducerIdentity>,
     },
     /// A request to add partitions to the transaction, or to verify that it includes them.
-    Join(Join),
+    Join(AddPartitions),
     /// An EndTxn request.
     End {
         /// The producer ID and epoch.
@@ -31,7 +31,7 @@ pub enum Request {
 
 /// A request to add or verify the partitions that a producer is about to write to.
 #[derive(Clone, Debug)]
-pub struct Join {
+pub struct AddPartitions {
     /// The producer ID and epoch.
     pub producer: ProducerIdentity,
     /// The partitions to add or verify.
@@ -44,7 +44,7 @@ pub struct Join {
 
 /// The transaction coordinator's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum TxnResponse {
     /// The result of InitProducerId or EndTxn: the ID and epoch that the producer must use from now on.
     Producer(ProducerIdentity),
     /// The result of adding or verifying partitions: the transaction number, and the requested partitions that are not in the transaction.
@@ -57,7 +57,7 @@ pub enum Answer {
     Code(ErrorCode),
 }
 
-impl From<ErrorCode> for Answer {
+impl From<ErrorCode> for TxnResponse {
     fn from(code: ErrorCode) -> Self {
         Self::Code(code)
     }

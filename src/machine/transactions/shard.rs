@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::decide::Decided;
+use super::decide::RequestOutcome;
 use super::record;
-use super::request::{Answer, Join, Request};
+use super::request::{TxnResponse, AddPartitions, Request};
 use super::transaction::{Partitions, State, Transaction};
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{ProducerId, ProducerIdentity, Term, Timestamp};
@@ -16,7 +16,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::marker::Marker;
 use crate::protocol::value::Text;
 
-type Effects = crate::machine::shard::Effects<Answer>;
+type Effects = crate::machine::shard::Effects<TxnResponse>;
 
 /// How long a request waits for the previous transaction's markers to be delivered.
 const WAIT_MS: u64 = 500;
@@ -25,7 +25,7 @@ const GRACE_MS: u64 = 5_000;
 /// How long an idle transactional ID is retained (Kafka's `transactional.id.expiration.ms`).
 const KEPT_MS: u64 = 7 * 24 * 3_600_000;
 /// The minimum idle time before a transactional ID may be evicted from a full shard. IDs that never ran a transaction are evicted sooner.
-const KEPT_WHEN_FULL_MS: [(Use, i64); 2] = [(Use::Never, 60_000), (Use::Earlier, 3_600_000)];
+const KEPT_WHEN_FULL_MS: [(Activity, i64); 2] = [(Activity::Never, 60_000), (Activity::Earlier, 3_600_000)];
 /// The approximate size of a record, excluding its transactional ID and partitions.
 const RECORD_BYTES: usize = 64;
 /// The maximum number of deadlines handled in one round, since handling them blocks requests.
@@ -63,7 +63,7 @@ pub struct Setup {
 
 /// The markers that the coordinator still has to deliver for one transaction.
 #[derive(Clone, Debug)]
-pub struct Debt {
+pub struct PendingMarkers {
     /// The transactional ID.
     pub id: Text,
     /// The commit or abort marker.
@@ -74,7 +74,7 @@ pub struct Debt {
 
 /// Whether a transactional ID has never had a transaction, had one earlier, or has one now. Determines the eviction order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum Activity {
     Never,
     Earlier,
     Now,
@@ -90,11 +90,11 @@ struct Entry {
 }
 
 impl Entry {
-    fn place(&self, id: &Text) -> (Use, Timestamp, Text) {
+    fn eviction_key(&self, id: &Text) -> (Activity, Timestamp, Text) {
         let used = match self.transaction.state {
-            State::Ongoing | State::Prepare { .. } => Use::Now,
-            State::Empty if self.transaction.number.0 == 0 => Use::Never,
-            State::Empty | State::Complete { .. } => Use::Earlier,
+            State::Ongoing | State::Prepare { .. } => Activity::Now,
+            State::Empty if self.transaction.number.0 == 0 => Activity::Never,
+            State::Empty | State::Complete { .. } => Activity::Earlier,
         };
         (used, self.transaction.updated, id.clone())
     }
@@ -102,7 +102,7 @@ impl Entry {
 
 /// A request that is waiting for the previous transaction's markers to be delivered.
 #[derive(Debug)]
-struct Waiting {
+struct WaitingRequest {
     request: Request,
     spare: Option<ProducerId>,
     until: Moment,
@@ -114,26 +114,26 @@ pub struct TransactionShard {
     /// The state of each transactional ID. Modify it only through `remove_entry` and `insert_entry`, which keep `deadlines`, `by_use`, `id_bytes` and `partitions` consistent.
     entries: BTreeMap<Text, Box<Entry>>,
     deadlines: BTreeSet<(Moment, Text)>,
-    by_use: BTreeSet<(Use, Timestamp, Text)>,
+    by_use: BTreeSet<(Activity, Timestamp, Text)>,
     id_bytes: usize,
     partitions: usize,
     /// The transactional IDs whose marker delivery has not started yet.
     owed: Vec<Text>,
-    waiting: BTreeMap<(Text, Ticket), Waiting>,
+    waiting: BTreeMap<(Text, Ticket), WaitingRequest>,
     waiting_until: BTreeSet<(Moment, Text, Ticket)>,
     setup: Setup,
 }
 
 /// The progress of loading a coordinator's transactional IDs.
 #[derive(Debug)]
-pub struct TransactionLoading {
+pub struct TransactionLoader {
     now: Now,
     read: Vec<(Text, Transaction)>,
     unreadable: Vec<String>,
     last: Option<Vec<u8>>,
 }
 
-impl Loading for TransactionLoading {
+impl Loading for TransactionLoader {
     fn new(now: Now) -> Self {
         Self { now, read: Vec::new(), unreadable: Vec::new(), last: None }
     }
@@ -155,11 +155,11 @@ impl Loading for TransactionLoading {
 }
 
 impl Shard for TransactionShard {
-    type Answer = Answer;
+    type Answer = TxnResponse;
     type Setup = Setup;
-    type Loading = TransactionLoading;
+    type Loading = TransactionLoader;
 
-    fn new(loaded: TransactionLoading, setup: Setup) -> (Self, Vec<String>) {
+    fn new(loaded: TransactionLoader, setup: Setup) -> (Self, Vec<String>) {
         let led_until = setup.led_until_connection.swap(u64::MAX, Ordering::Relaxed);
         let (now, connection) = (loaded.now, setup.next_connection.load(Ordering::Relaxed).min(led_until));
         let mut shard = Self { setup, ..Self::default() };
@@ -173,7 +173,7 @@ impl Shard for TransactionShard {
             let passed = u64::try_from(now.wall.0.saturating_sub(since.0)).unwrap_or(0);
             let grace = |ms: u64| ms.min(GRACE_MS).saturating_sub(passed.saturating_sub(ms));
             let left = shard.enter_state(&id, &transaction).map(|ms| ms.saturating_sub(passed).max(grace(ms)));
-            shard.put(id, Box::new(Entry { transaction, deadline: left.map(|ms| now.moment.after(ms)), connection }));
+            shard.insert_entry(id, Box::new(Entry { transaction, deadline: left.map(|ms| now.moment.after(ms)), connection }));
         }
         (shard, loaded.unreadable)
     }
@@ -188,17 +188,17 @@ impl Shard for TransactionShard {
             && let Some((_, id, ticket)) = self.waiting_until.pop_first()
         {
             self.waiting.remove(&(id, ticket));
-            out.answer(ticket, Answer::Code(ErrorCode::CONCURRENT_TRANSACTIONS));
+            out.respond(ticket, TxnResponse::Code(ErrorCode::CONCURRENT_TRANSACTIONS));
         }
 
         for _ in 0..DUE_AT_ONCE_MAX {
             let Some((_, id)) = self.deadlines.first().filter(|(at, _)| *at <= heard_until).cloned() else { break };
-            let (id, mut entry) = self.take(&id).expect("every deadline belongs to an existing ID");
+            let (id, mut entry) = self.remove_entry(&id).expect("every deadline belongs to an existing ID");
             if entry.transaction.state == State::Ongoing {
                 entry.transaction.fence(Some(entry.transaction.producer));
                 self.store(now, id, entry, State::Ongoing, out);
             } else {
-                out.changes(&id, || id.len());
+                out.mark_changed(&id, || id.len());
             }
         }
     }
@@ -227,7 +227,7 @@ impl TransactionShard {
 
     /// Iterates over the transactions that are ongoing or have undelivered markers.
     pub fn open(&self) -> impl Iterator<Item = &Transaction> {
-        self.used(Use::Now).filter_map(|(_, id)| self.get(id))
+        self.ids_by_activity(Activity::Now).filter_map(|(_, id)| self.get(id))
     }
 
     /// Returns whether a request may write anything other than the end of an ongoing transaction.
@@ -259,35 +259,35 @@ impl TransactionShard {
         ticket: Ticket,
         out: &mut Effects,
     ) {
-        let Some((id, mut entry)) = self.take(id) else {
+        let Some((id, mut entry)) = self.remove_entry(id) else {
             let answer = match request {
                 Request::Init { timeout_ms, .. } => self.create(now, id, timeout_ms, spare, out),
-                _ => Answer::Code(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
+                _ => TxnResponse::Code(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
             };
-            return out.answer(ticket, answer);
+            return out.respond(ticket, answer);
         };
 
         let before = entry.transaction.state;
-        self.plant(&entry.transaction, &mut request);
+        self.inject_planted_bug(&entry.transaction, &mut request);
         match self.decide(now, &mut entry, &request, spare) {
-            Decided::Changed(answer) => {
+            RequestOutcome::Changed(answer) => {
                 self.store(now, id, entry, before, out);
-                out.answer(ticket, answer);
+                out.respond(ticket, answer);
             }
-            Decided::Unchanged(answer) => {
-                self.put(id, entry);
-                out.answer(ticket, answer);
+            RequestOutcome::Unchanged(answer) => {
+                self.insert_entry(id, entry);
+                out.respond(ticket, answer);
             }
-            Decided::AfterMarkers => {
+            RequestOutcome::AfterMarkers => {
                 let until = now.moment.after(WAIT_MS);
-                self.waiting.insert((id.clone(), ticket), Waiting { request, spare, until });
+                self.waiting.insert((id.clone(), ticket), WaitingRequest { request, spare, until });
                 self.waiting_until.insert((until, id.clone(), ticket));
-                self.put(id, entry);
+                self.insert_entry(id, entry);
             }
         }
     }
 
-    fn decide(&self, now: Now, entry: &mut Entry, request: &Request, spare: Option<ProducerId>) -> Decided {
+    fn decide(&self, now: Now, entry: &mut Entry, request: &Request, spare: Option<ProducerId>) -> RequestOutcome {
         let transaction = &mut entry.transaction;
         let was_ongoing = transaction.state == State::Ongoing;
         match *request {
@@ -307,18 +307,18 @@ impl TransactionShard {
             Request::End { producer, connection, .. }
                 if was_ongoing && producer == transaction.producer && connection < entry.connection =>
             {
-                Decided::Unchanged(Answer::OldConnection)
+                RequestOutcome::Unchanged(TxnResponse::OldConnection)
             }
             Request::End { producer, commits, .. } => transaction.end(producer, commits),
         }
     }
 
     /// Injects the planted bug, if any, by making a stale request look current.
-    fn plant(&self, transaction: &Transaction, request: &mut Request) {
+    fn inject_planted_bug(&self, transaction: &Transaction, request: &mut Request) {
         let has = |flaw| self.setup.flaws.has(flaw);
         let present = transaction.producer.epoch;
         match request {
-            Request::Join(Join { producer, .. }) | Request::End { producer, .. } if has(Flaw::EpochNotFenced) => {
+            Request::Join(AddPartitions { producer, .. }) | Request::End { producer, .. } if has(Flaw::EpochNotFenced) => {
                 producer.epoch = present
             }
             Request::End { producer, bumps_epoch: true, .. }
@@ -334,14 +334,14 @@ impl TransactionShard {
     }
 
     /// Returns the markers that have become pending since the last call. Call this only after all decisions are committed, because a marker must not expose an outcome that a failover could roll back.
-    pub fn take_debts(&mut self, term: Term) -> Vec<Debt> {
+    pub fn take_pending_markers(&mut self, term: Term) -> Vec<PendingMarkers> {
         let owed = std::mem::take(&mut self.owed);
         let debt = |id: Text| {
             let transaction = self.get(&id)?;
             let State::Prepare { commits, marked } = transaction.state else { return None };
             let marker =
                 Marker { producer: marked, commits, number: Some(transaction.number), coordinator_epoch: term.epoch() };
-            Some(Debt { id, marker, partitions: transaction.partitions.clone() })
+            Some(PendingMarkers { id, marker, partitions: transaction.partitions.clone() })
         };
         owed.into_iter().filter_map(debt).collect()
     }
@@ -353,31 +353,31 @@ impl TransactionShard {
             return;
         }
 
-        let (id, mut entry) = self.take(id).expect("looked up above");
+        let (id, mut entry) = self.remove_entry(id).expect("looked up above");
         entry.transaction.complete();
         self.store(now, id.clone(), entry, prepared, out);
 
         let of_id = (id.clone(), Ticket(0))..=(id, Ticket(u64::MAX));
         let waiting: Vec<_> = self.waiting.extract_if(of_id, |_, _| true).collect();
-        for ((id, ticket), Waiting { request, spare, until }) in waiting {
+        for ((id, ticket), WaitingRequest { request, spare, until }) in waiting {
             self.waiting_until.remove(&(until, id.clone(), ticket));
             self.handle(now, &id, request, spare, ticket, out);
         }
     }
 
-    fn create(&mut self, now: Now, id: &Text, timeout_ms: i32, spare: Option<ProducerId>, out: &mut Effects) -> Answer {
+    fn create(&mut self, now: Now, id: &Text, timeout_ms: i32, spare: Option<ProducerId>, out: &mut Effects) -> TxnResponse {
         while self.id_bytes + RECORD_BYTES + id.len() > self.setup.limits.id_bytes {
             let oldest = |(used, kept_ms)| {
-                self.used(used).next().filter(|(since, _)| now.wall.0.saturating_sub(since.0) >= kept_ms)
+                self.ids_by_activity(used).next().filter(|(since, _)| now.wall.0.saturating_sub(since.0) >= kept_ms)
             };
             let Some(idle) = KEPT_WHEN_FULL_MS.into_iter().find_map(oldest).map(|(_, id)| id.clone()) else {
-                return Answer::Code(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+                return TxnResponse::Code(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
             };
-            self.take(&idle);
-            out.changes(&idle, || idle.len());
+            self.remove_entry(&idle);
+            out.mark_changed(&idle, || idle.len());
         }
 
-        let Some(spare) = spare else { return Answer::NeedsProducerId };
+        let Some(spare) = spare else { return TxnResponse::NeedsProducerId };
         let producer = ProducerIdentity::new(spare.0, 0);
         let transaction = Transaction { producer, timeout_ms, ..Transaction::default() };
         self.store(
@@ -387,11 +387,11 @@ impl TransactionShard {
             State::Empty,
             out,
         );
-        Answer::Producer(producer)
+        TxnResponse::Producer(producer)
     }
 
     /// Iterates over the transactional IDs in the category `used`, least recently updated first, each with its update time.
-    fn used(&self, used: Use) -> impl Iterator<Item = (Timestamp, &Text)> {
+    fn ids_by_activity(&self, used: Activity) -> impl Iterator<Item = (Timestamp, &Text)> {
         let from = self.by_use.range((used, Timestamp(i64::MIN), Text::default())..);
         from.take_while(move |(other, ..)| *other == used).map(|(_, since, id)| (*since, id))
     }
@@ -417,24 +417,24 @@ impl TransactionShard {
         }
         let topics =
             entry.transaction.partitions.topics().map(|(_, name, partitions)| name.len() + 4 * partitions.len());
-        out.changes(&id, || RECORD_BYTES + id.len() + topics.sum::<usize>());
-        self.put(id, entry);
+        out.mark_changed(&id, || RECORD_BYTES + id.len() + topics.sum::<usize>());
+        self.insert_entry(id, entry);
     }
 
-    fn take(&mut self, id: &str) -> Option<(Text, Box<Entry>)> {
+    fn remove_entry(&mut self, id: &str) -> Option<(Text, Box<Entry>)> {
         let (id, entry) = self.entries.remove_entry(id)?;
         if let Some(at) = entry.deadline {
             self.deadlines.remove(&(at, id.clone()));
         }
-        self.by_use.remove(&entry.place(&id));
+        self.by_use.remove(&entry.eviction_key(&id));
         self.id_bytes -= RECORD_BYTES + id.len();
         self.partitions -= entry.transaction.partitions.count();
         Some((id, entry))
     }
 
-    fn put(&mut self, id: Text, entry: Box<Entry>) {
+    fn insert_entry(&mut self, id: Text, entry: Box<Entry>) {
         self.deadlines.extend(entry.deadline.map(|at| (at, id.clone())));
-        self.by_use.insert(entry.place(&id));
+        self.by_use.insert(entry.eviction_key(&id));
         self.id_bytes += RECORD_BYTES + id.len();
         self.partitions += entry.transaction.partitions.count();
         self.entries.insert(id, entry);

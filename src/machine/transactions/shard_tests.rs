@@ -2,30 +2,30 @@ use super::*;
 use crate::ids::{PartitionId, PartitionIndex, ProducerEpoch, TopicId, TransactionNumber};
 
 const TIMEOUT_MS: u32 = 60_000;
-const FENCED: Answer = Answer::Code(ErrorCode::PRODUCER_FENCED);
-const CONCURRENT: Answer = Answer::Code(ErrorCode::CONCURRENT_TRANSACTIONS);
+const FENCED: TxnResponse = TxnResponse::Code(ErrorCode::PRODUCER_FENCED);
+const CONCURRENT: TxnResponse = TxnResponse::Code(ErrorCode::CONCURRENT_TRANSACTIONS);
 
 /// A test coordinator. After every round it asserts that the persisted state matches the in-memory state.
 #[derive(Default)]
-struct Kit {
+struct Harness {
     shard: TransactionShard,
     values: LastValues,
     ms: u32,
     requests: u32,
 }
 
-impl Kit {
+impl Harness {
     fn now(&self) -> Now {
         Now { moment: Moment(self.ms.into()), wall: Timestamp(self.ms.into()) }
     }
 
     fn load(&self) -> TransactionShard {
-        let mut loading = TransactionLoading::new(self.now());
+        let mut loading = TransactionLoader::new(self.now());
         while loading.go_on(&self.values, 2) {}
         TransactionShard::new(loading, self.shard.setup.clone()).0
     }
 
-    fn turn(&mut self, work: impl FnOnce(&mut TransactionShard, Now, &mut Effects)) -> Option<Answer> {
+    fn turn(&mut self, work: impl FnOnce(&mut TransactionShard, Now, &mut Effects)) -> Option<TxnResponse> {
         let (now, mut out) = (self.now(), Effects::default());
         work(&mut self.shard, now, &mut out);
         self.shard.expire(now, now.moment, &mut out);
@@ -35,33 +35,33 @@ impl Kit {
         out.answers.pop().map(|(_, answer)| answer)
     }
 
-    fn pass(&mut self, ms: u32) -> Option<Answer> {
+    fn pass(&mut self, ms: u32) -> Option<TxnResponse> {
         self.ms += ms;
         self.turn(|_, _, _| {})
     }
 
-    fn ask(&mut self, id: &str, request: Request) -> Option<Answer> {
+    fn send(&mut self, id: &str, request: Request) -> Option<TxnResponse> {
         self.requests += 1;
         let (spare, ticket) = (Some(ProducerId(self.requests.into())), Ticket(self.requests.into()));
         self.turn(|shard, now, out| shard.handle(now, &id.into(), request, spare, ticket, out))
     }
 
-    fn init(&mut self, id: &str, expected: Option<ProducerIdentity>) -> Option<Answer> {
-        self.ask(id, Request::Init { timeout_ms: TIMEOUT_MS.cast_signed(), expected })
+    fn init(&mut self, id: &str, expected: Option<ProducerIdentity>) -> Option<TxnResponse> {
+        self.send(id, Request::Init { timeout_ms: TIMEOUT_MS.cast_signed(), expected })
     }
 
-    fn add(&mut self, producer: ProducerIdentity, partition: i32) -> Option<Answer> {
+    fn add(&mut self, producer: ProducerIdentity, partition: i32) -> Option<TxnResponse> {
         let mut partitions = Partitions::default();
         partitions.insert(PartitionId { topic: TopicId([3; 16]), partition: PartitionIndex(partition) }, "orders");
-        self.ask("a", Request::Join(Join { producer, partitions, adds: true, connection: None }))
+        self.send("a", Request::Join(AddPartitions { producer, partitions, adds: true, connection: None }))
     }
 
-    fn end(&mut self, producer: ProducerIdentity, commits: bool) -> Option<Answer> {
-        self.ask("a", Request::End { producer, commits, bumps_epoch: true, connection: 0 })
+    fn end(&mut self, producer: ProducerIdentity, commits: bool) -> Option<TxnResponse> {
+        self.send("a", Request::End { producer, commits, bumps_epoch: true, connection: 0 })
     }
 
-    fn deliver(&mut self) -> (Marker, Option<Answer>) {
-        let [debt] = self.shard.take_debts(Term(1)).try_into().unwrap();
+    fn deliver(&mut self) -> (Marker, Option<TxnResponse>) {
+        let [debt] = self.shard.take_pending_markers(Term(1)).try_into().unwrap();
         (debt.marker, self.turn(|shard, now, out| shard.delivered(now, &debt.id, debt.marker, out)))
     }
 
@@ -70,20 +70,20 @@ impl Kit {
     }
 }
 
-fn producer(answer: Option<Answer>) -> ProducerIdentity {
+fn producer(answer: Option<TxnResponse>) -> ProducerIdentity {
     match answer {
-        Some(Answer::Producer(producer)) => producer,
+        Some(TxnResponse::Producer(producer)) => producer,
         other => panic!("{other:?}"),
     }
 }
 
-fn joined(number: i32) -> Option<Answer> {
-    Some(Answer::Joined(TransactionNumber(number), Vec::new()))
+fn joined(number: i32) -> Option<TxnResponse> {
+    Some(TxnResponse::Joined(TransactionNumber(number), Vec::new()))
 }
 
 /// Creates a coordinator in which the transactional ID "a" has an ongoing transaction at `epoch`.
-fn ongoing(epoch: i16) -> (Kit, ProducerIdentity) {
-    let mut kit = Kit::default();
+fn ongoing(epoch: i16) -> (Harness, ProducerIdentity) {
+    let mut kit = Harness::default();
     let first = ProducerIdentity { epoch: ProducerEpoch(epoch), ..producer(kit.init("a", None)) };
     kit.shard.entries.get_mut("a").unwrap().transaction.producer = first;
     assert_eq!(kit.add(first, 0), joined(1));
@@ -190,7 +190,7 @@ fn a_flood_of_ids_is_refused_or_pushes_out_its_own() {
     assert_eq!((kit.add(first, 1), kit.add(first, 2)), (joined(1), Some(CONCURRENT)));
     let next = producer(kit.end(first, true));
     kit.deliver();
-    let refused = Some(Answer::Code(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
+    let refused = Some(TxnResponse::Code(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
     for round in 1..4 {
         assert_eq!((0..20).filter(|at| kit.init(&format!("{round}{at:02}"), None) != refused).count(), 9);
         assert_eq!(kit.shard.all().len(), 10);
@@ -200,8 +200,8 @@ fn a_flood_of_ids_is_refused_or_pushes_out_its_own() {
 }
 
 /// Loads the shard `loads` times in one term, then returns the response to a V1 EndTxn on connection 5.
-fn ends_after_a_move(led_until_connection: u64, loads: usize) -> Option<Answer> {
-    let mut kit = Kit::default();
+fn end_after_failover(led_until_connection: u64, loads: usize) -> Option<TxnResponse> {
+    let mut kit = Harness::default();
     let producer = producer(kit.init("a", None));
     kit.add(producer, 0);
 
@@ -210,36 +210,36 @@ fn ends_after_a_move(led_until_connection: u64, loads: usize) -> Option<Answer> 
     for _ in 0..loads {
         kit.shard = kit.load();
     }
-    kit.ask("a", Request::End { producer, commits: true, bumps_epoch: false, connection: 5 })
+    kit.send("a", Request::End { producer, commits: true, bumps_epoch: false, connection: 5 })
 }
 
 #[test]
 fn after_a_move_an_old_connection_is_refused_only_if_it_was_open_in_an_earlier_term() {
-    let refused = Some(Answer::OldConnection);
-    assert_ne!(ends_after_a_move(0, 1), refused, "this broker was never the leader");
-    assert_ne!(ends_after_a_move(5, 1), refused, "the connection was opened after this broker's last term");
-    assert_eq!(ends_after_a_move(6, 1), refused, "the connection was open during this broker's last term");
-    assert_eq!(ends_after_a_move(0, 2), refused, "a reload loses track of the current term's connections");
+    let refused = Some(TxnResponse::OldConnection);
+    assert_ne!(end_after_failover(0, 1), refused, "this broker was never the leader");
+    assert_ne!(end_after_failover(5, 1), refused, "the connection was opened after this broker's last term");
+    assert_eq!(end_after_failover(6, 1), refused, "the connection was open during this broker's last term");
+    assert_eq!(end_after_failover(0, 2), refused, "a reload loses track of the current term's connections");
 }
 
 #[test]
 fn within_a_term_an_end_needs_a_connection_as_new_as_that_of_any_join() {
-    let mut kit = Kit::default();
+    let mut kit = Harness::default();
     let producer = producer(kit.init("a", None));
     for (partition, connection) in [(0, 5), (1, 3)] {
         let mut partitions = Partitions::default();
         partitions.insert(PartitionId { topic: TopicId([3; 16]), partition: PartitionIndex(partition) }, "orders");
-        kit.ask("a", Request::Join(Join { producer, partitions, adds: true, connection: Some(connection) }));
+        kit.send("a", Request::Join(AddPartitions { producer, partitions, adds: true, connection: Some(connection) }));
     }
     let end = |connection| Request::End { producer, commits: true, bumps_epoch: false, connection };
-    assert_eq!(kit.ask("a", end(4)), Some(Answer::OldConnection));
-    kit.ask("a", end(5));
+    assert_eq!(kit.send("a", end(4)), Some(TxnResponse::OldConnection));
+    kit.send("a", end(5));
     assert_eq!(kit.state(), "PrepareCommit");
 }
 
 #[test]
 fn only_what_ends_an_ongoing_transaction_adds_no_state() {
-    let mut kit = Kit::default();
+    let mut kit = Harness::default();
     let producer = producer(kit.init("a", None));
     let requests = [
         Request::Init { timeout_ms: 1, expected: None },

@@ -9,7 +9,7 @@ use super::peer::{self, Peer};
 use super::relayed_claims::RelayedClaims;
 use super::timing::{BEAT_EVERY, PROMISE};
 use crate::ids::{BrokerId, PartitionId, Term};
-use crate::machine::controller::Scope;
+use crate::machine::controller::PartitionScope;
 
 /// How long a voter waits after each of its first two attempts to be elected. The wait doubles after each later one. Up
 /// to half a `RETRY` is added at random, and a whole one for each voter that stands first.
@@ -218,7 +218,7 @@ impl Liveness {
 
     /// Returns the groups of a scope that were ever heard to have a leader.
     #[must_use]
-    pub fn ever_led(&self, scope: &Scope) -> Vec<PartitionId> {
+    pub fn ever_led(&self, scope: &PartitionScope) -> Vec<PartitionId> {
         scope.of(&self.led).map(|(group, _)| group).collect()
     }
 

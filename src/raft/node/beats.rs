@@ -19,16 +19,16 @@ use crate::raft::transport::{proto, wire};
 use crate::sync::broken;
 
 /// The minimum interval between heartbeats. A new leadership claim triggers a heartbeat ahead of the regular schedule.
-const BEAT_AGAIN_AFTER: Duration = Duration::from_millis(5);
+const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(5);
 /// The minimum heartbeat interval grows by one step for every this many claims, because the receiver checks all claims in each heartbeat.
-const CLAIMS_MANY: u32 = 250;
+const CLAIMS_PER_INTERVAL_STEP: u32 = 250;
 /// The broker stops sending heartbeats after the main runtime has stalled for this many heartbeat rounds, so that other brokers take over its groups. The limit is in rounds rather than time because the whole process may have been paused.
-const WORK_STILL_MAX: u32 = 10;
+const RUNTIME_STALL_ROUNDS_MAX: u32 = 10;
 /// The broker exits after this many failure detector ticks without a heartbeat round, because it can then neither send nor receive heartbeats.
-const BEATS_STILL_MAX: u32 = 100;
+const HEARTBEAT_STALL_TICKS_MAX: u32 = 100;
 
 /// Decides which peers get a heartbeat, and when.
-struct BeatSchedule {
+struct HeartbeatSchedule {
     next: Instant,
     last: Instant,
     /// The number of unacknowledged heartbeats to each peer.
@@ -37,7 +37,7 @@ struct BeatSchedule {
     early: BTreeSet<BrokerId>,
 }
 
-impl BeatSchedule {
+impl HeartbeatSchedule {
     fn new(now: Instant) -> Self {
         Self { next: now, last: now, under_way: BTreeMap::new(), early: BTreeSet::new() }
     }
@@ -58,7 +58,7 @@ impl BeatSchedule {
         (due, is_round)
     }
 
-    fn answered(&mut self, peer: BrokerId) {
+    fn record_response(&mut self, peer: BrokerId) {
         if let Some(count) = self.under_way.get_mut(&peer) {
             *count -= 1;
             if *count == 0 {
@@ -73,31 +73,31 @@ impl BeatSchedule {
             return self.next;
         }
         let claims = u32::try_from(claims).unwrap_or(u32::MAX);
-        self.next.min(self.last + BEAT_AGAIN_AFTER * (1 + claims / CLAIMS_MANY))
+        self.next.min(self.last + HEARTBEAT_INTERVAL_MIN * (1 + claims / CLAIMS_PER_INTERVAL_STEP))
     }
 }
 
 impl Node {
     /// Sends heartbeats until the future is dropped.
-    pub(super) async fn send_beats(self: Arc<Self>) {
+    pub(super) async fn send_heartbeats(self: Arc<Self>) {
         let (mut beats, mut rounds, mut work) =
-            (JoinSet::new(), BeatSchedule::new(Instant::now()), Watchdog::default());
+            (JoinSet::new(), HeartbeatSchedule::new(Instant::now()), Watchdog::default());
         let mut is_still = false;
         loop {
             let peers: Vec<BrokerId> = self.liveness().peers().collect();
             let (due, is_round) = rounds.due(Instant::now(), &peers);
             if is_round {
                 self.beat_rounds.fetch_add(1, Ordering::Relaxed);
-                is_still = work.still(self.work_turns.load(Ordering::Relaxed)) >= WORK_STILL_MAX;
+                is_still = work.stalled_checks(self.work_turns.load(Ordering::Relaxed)) >= RUNTIME_STALL_ROUNDS_MAX;
                 // If one thread of the main runtime is blocked while the others are parked, spawning a task wakes one of them to drive I/O and timers.
-                self.work().spawn(async {});
+                self.main_runtime().spawn(async {});
             }
 
             for peer in due {
                 let node = Arc::clone(&self);
                 beats.spawn(async move {
                     if !is_still {
-                        node.beat(peer).await;
+                        node.send_heartbeat(peer).await;
                     }
                     peer
                 });
@@ -106,7 +106,7 @@ impl Node {
             let claims = self.liveness().claims_count();
             tokio::select! {
                 biased;
-                Some(Ok(peer)) = beats.join_next(), if !beats.is_empty() => rounds.answered(peer),
+                Some(Ok(peer)) = beats.join_next(), if !beats.is_empty() => rounds.record_response(peer),
                 () = self.news.notified() => rounds.early.extend(peers),
                 () = tokio::time::sleep_until(rounds.wake(claims)), if !peers.is_empty() => {}
             }
@@ -114,19 +114,19 @@ impl Node {
     }
 
     /// Records that the main runtime is making progress, and checks that the heartbeat thread is not stalled.
-    pub(super) fn turn(&self, beats: &mut Watchdog, is_look: bool) {
+    pub(super) fn record_progress(&self, beats: &mut Watchdog, is_look: bool) {
         self.work_turns.fetch_add(1, Ordering::Relaxed);
-        if is_look && self.has_peers() && beats.still(self.beat_rounds.load(Ordering::Relaxed)) == BEATS_STILL_MAX {
+        if is_look && self.has_peers() && beats.stalled_checks(self.beat_rounds.load(Ordering::Relaxed)) == HEARTBEAT_STALL_TICKS_MAX {
             broken("the heartbeat thread has stalled");
         }
     }
 
     /// Returns the broker's main runtime.
-    fn work(&self) -> Handle {
+    fn main_runtime(&self) -> Handle {
         self.work.clone().unwrap_or_else(Handle::current)
     }
 
-    async fn beat(self: Arc<Self>, to: BrokerId) {
+    async fn send_heartbeat(self: Arc<Self>, to: BrokerId) {
         let Some(link) = self.peers.link(to) else { return };
         let beat = {
             let now = self.now();
@@ -150,7 +150,7 @@ impl Node {
             Ok(Err(status)) => {
                 link.heartbeat_refused(&status);
                 match status.code() {
-                    tonic::Code::FailedPrecondition => self.say_stranger(to, &status),
+                    tonic::Code::FailedPrecondition => self.log_foreign_broker(to, &status),
                     _ => tracing::debug!(peer = to.0, %status, "heartbeat failed"),
                 }
             }
@@ -162,11 +162,11 @@ impl Node {
     fn follow_up(self: Arc<Self>, peer: BrokerId, reached: Reached) {
         if reached != Reached::default() {
             let node = Arc::clone(&self);
-            self.work().spawn(async move { node.reach(peer, reached) });
+            self.main_runtime().spawn(async move { node.resume_replication(peer, reached) });
         }
         // If a refresh task is already queued, it will also see the effects of this acknowledgment.
         if !self.served().pending.is_empty() && !self.looks_at_pending.swap(true, Ordering::Relaxed) {
-            self.work().spawn(async move {
+            self.main_runtime().spawn(async move {
                 self.looks_at_pending.store(false, Ordering::Relaxed);
                 // A newly elected leader starts serving here, once the acknowledgments give it a lease.
                 let pending = self.served().pending.clone();
@@ -185,19 +185,19 @@ mod tests {
     #[test]
     fn news_goes_at_once_to_a_peer_that_has_answered() {
         let began = Instant::now();
-        let mut rounds = BeatSchedule::new(began);
+        let mut rounds = HeartbeatSchedule::new(began);
         assert_eq!(rounds.due(began, &PEERS), (PEERS.to_vec(), true));
         assert_eq!(rounds.wake(0), began + BEAT_EVERY);
-        rounds.answered(PEERS[0]);
+        rounds.record_response(PEERS[0]);
         rounds.early.extend(PEERS);
-        let soon = began + BEAT_AGAIN_AFTER;
+        let soon = began + HEARTBEAT_INTERVAL_MIN;
         assert_eq!(rounds.wake(0), soon);
-        assert_eq!(rounds.wake(1_000), began + BEAT_AGAIN_AFTER * 5);
+        assert_eq!(rounds.wake(1_000), began + HEARTBEAT_INTERVAL_MIN * 5);
         assert_eq!(rounds.due(soon, &PEERS), (vec![PEERS[0]], false));
         // The second peer gets the update after it responds, or in the next regular round, which does not wait for responses.
         assert_eq!(rounds.wake(0), began + BEAT_EVERY);
-        rounds.answered(PEERS[1]);
-        assert_eq!(rounds.wake(0), soon + BEAT_AGAIN_AFTER);
+        rounds.record_response(PEERS[1]);
+        assert_eq!(rounds.wake(0), soon + HEARTBEAT_INTERVAL_MIN);
         let next = began + BEAT_EVERY;
         assert_eq!(rounds.due(next, &PEERS), (PEERS.to_vec(), true));
         assert_eq!((rounds.wake(0), rounds.under_way[&PEERS[0]]), (next + BEAT_EVERY, 2));
@@ -206,6 +206,6 @@ mod tests {
     #[test]
     fn a_counter_that_rises_is_not_still() {
         let mut turns = Watchdog::default();
-        assert_eq!([1, 2, 2, 2, 3, 3].map(|count| turns.still(count)), [0, 0, 1, 2, 0, 1]);
+        assert_eq!([1, 2, 2, 2, 3, 3].map(|count| turns.stalled_checks(count)), [0, 0, 1, 2, 0, 1]);
     }
 }

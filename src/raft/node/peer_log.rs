@@ -10,11 +10,11 @@ use super::state::Node;
 use crate::ids::BrokerId;
 
 /// The minimum interval between log messages about a peer address that reaches a broker of another cluster.
-const SAY_AGAIN_AFTER: Duration = Duration::from_secs(30);
+const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Node {
     /// Logs the brokers that became reachable or unreachable compared to `heard`, and updates `heard`.
-    pub(super) fn say_who_is_heard(&self, heard: &mut BTreeMap<BrokerId, bool>) {
+    pub(super) fn log_reachability_changes(&self, heard: &mut BTreeMap<BrokerId, bool>) {
         let now: BTreeMap<BrokerId, bool> = {
             let liveness = self.liveness();
             liveness.peers().map(|peer| (peer, liveness.is_alive(peer))).collect()
@@ -33,10 +33,10 @@ impl Node {
     }
 
     /// Logs that a peer's address reaches a broker of another cluster. That broker's responses are ignored.
-    pub(super) fn say_stranger(&self, at: BrokerId, status: &tonic::Status) {
+    pub(super) fn log_foreign_broker(&self, at: BrokerId, status: &tonic::Status) {
         let is_news = {
             let mut said = self.strangers.lock();
-            let is_news = said.get(&at).is_none_or(|said| said.elapsed() > SAY_AGAIN_AFTER);
+            let is_news = said.get(&at).is_none_or(|said| said.elapsed() > LOG_REPEAT_INTERVAL);
             if is_news {
                 said.insert(at, Instant::now());
             }

@@ -15,12 +15,12 @@ impl Node {
 
     /// Checks whether a group is served, and notifies the hook if that has changed.
     pub(super) fn refresh(&self, group: PartitionId) {
-        self.look(group, false);
-        self.tell();
+        self.update_serving_status(group, false);
+        self.notify_hook();
     }
 
     /// Updates a group's serving status. Queues a notification for the hook if the status changed or `again` is set.
-    fn look(&self, group: PartitionId, again: bool) {
+    fn update_serving_status(&self, group: PartitionId, again: bool) {
         let mut served = self.served();
         let (serving, claims) = {
             let liveness = self.liveness();
@@ -44,7 +44,7 @@ impl Node {
     }
 
     /// Delivers the pending notifications to the hook. No lock is held during the call, because the hook takes locks itself. Only one thread delivers at a time, so that the hook always receives the current state last.
-    fn tell(&self) {
+    fn notify_hook(&self) {
         let Some(hook) = self.hook.get() else { return };
         if std::mem::replace(&mut self.served().telling, true) {
             return;
@@ -81,12 +81,12 @@ impl Node {
     }
 
     /// Notifies the hook of a group's serving status even if it is unchanged. The hook may not have known about the replica at the time of the previous notification.
-    pub fn tell_again(&self, group: PartitionId) {
-        self.look(group, true);
-        self.tell();
+    pub fn renotify_hook(&self, group: PartitionId) {
+        self.update_serving_status(group, true);
+        self.notify_hook();
     }
 }
 
-#[cfg(all(test, feature = "interleave"))]
+#[cfg(test)]
 #[path = "serving_interleavings.rs"]
 mod interleavings;

@@ -84,7 +84,7 @@ fn interleaved_leaderships_are_told_in_the_order_in_which_they_are() {
         let threads = [
             spawn(|node| node.began_term(GROUP, Term(1))),
             spawn(|node| node.withdraw(GROUP)),
-            spawn(|node| node.tell_again(GROUP)),
+            spawn(|node| node.renotify_hook(GROUP)),
             spawn(Node::refresh_all),
         ];
         let asks = {

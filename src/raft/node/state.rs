@@ -12,13 +12,13 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::awake::Awake;
+use super::awake::AwakeGroups;
 use super::full_disks::FullDisks;
 use super::served::{self, ServingHook};
 use super::watchdog::Watchdog;
 use crate::flaws::{Flaw, Flaws};
 use crate::ids::{BrokerId, PartitionId, ReplicaId, Term};
-use crate::machine::controller::Scope;
+use crate::machine::controller::PartitionScope;
 use crate::raft::lag::Lag;
 use crate::raft::liveness::{Ack, BEAT_EVERY, Beat, Due, Lagging, Liveness, Reached};
 use crate::raft::transport::Peers;
@@ -26,10 +26,10 @@ use crate::raft::transport::groups::{Groups, ReplicaHandle, ReplicaState};
 use crate::sync::{Mutex, MutexGuard, end_broker_on_panic, order};
 
 /// The polling interval while any group is leaderless.
-const ORPHANS_EVERY: Duration = Duration::from_millis(10);
+const LEADERLESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The polling interval of a broker without peers, where no other broker could take over its groups.
-const LOOK_WITHOUT_PEERS: Duration = Duration::from_secs(1);
+const SINGLE_BROKER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// On every Nth tick, the node checks its claimed groups for lost leadership and lagging followers.
 const CLAIMS_EVERY: u32 = 5;
 
@@ -57,7 +57,7 @@ pub struct Node {
     /// The terms in which the local replica started a leadership transfer. openraft rejects further proposals in them.
     handed_over: Mutex<BTreeMap<PartitionId, Term>>,
     groups: Groups,
-    pub(in crate::raft) awake: Awake,
+    pub(in crate::raft) awake: AwakeGroups,
     pub(crate) full_disks: FullDisks,
     /// The voters of each group with a local replica, including both sets during joint consensus.
     pub(super) voters: Mutex<BTreeMap<PartitionId, BTreeSet<ReplicaId>>>,
@@ -100,7 +100,7 @@ impl Node {
             beat_rounds: AtomicU64::new(0),
             looks_at_pending: AtomicBool::new(false),
             handed_over: Mutex::default(),
-            awake: Awake::default(),
+            awake: AwakeGroups::default(),
             full_disks: FullDisks::default(),
             began,
             groups,
@@ -172,7 +172,7 @@ impl Node {
 
     /// Returns whether this broker has seen a leader for the group since it started.
     #[must_use]
-    pub fn was_led(&self, group: PartitionId) -> bool {
+    pub fn has_seen_leader(&self, group: PartitionId) -> bool {
         self.liveness().was_led(group)
     }
 
@@ -184,7 +184,7 @@ impl Node {
 
     /// Returns the groups in `scope` for which this broker has ever seen a leader.
     #[must_use]
-    pub fn ever_led(&self, scope: &Scope) -> Vec<PartitionId> {
+    pub fn groups_with_seen_leader(&self, scope: &PartitionScope) -> Vec<PartitionId> {
         self.liveness().ever_led(scope)
     }
 
@@ -195,7 +195,7 @@ impl Node {
     }
 
     /// Returns whether the brokers of all of a group's voters are reachable.
-    pub(in crate::raft) fn hears_all_voters(&self, group: PartitionId) -> bool {
+    pub(in crate::raft) fn all_voters_reachable(&self, group: PartitionId) -> bool {
         let voters = self.voters.lock().get(&group).cloned();
         voters.iter().flatten().all(|voter| self.is_alive(voter.broker))
     }
@@ -215,7 +215,7 @@ impl Node {
 
     /// Returns the peers that are reachable, either directly or according to another broker.
     #[must_use]
-    pub fn heard_of(&self) -> BTreeSet<BrokerId> {
+    pub fn reported_alive(&self) -> BTreeSet<BrokerId> {
         let now = self.now();
         let liveness = self.liveness();
         liveness.peers().filter(|peer| liveness.is_heard_of(*peer, now)).collect()
@@ -223,7 +223,7 @@ impl Node {
 
     /// Returns how long a peer has been continuously reachable without restarting.
     #[must_use]
-    pub fn heard_for(&self, peer: BrokerId) -> Option<Duration> {
+    pub fn reachable_for(&self, peer: BrokerId) -> Option<Duration> {
         let now = self.now();
         self.liveness().heard_for(peer, now)
     }
@@ -293,7 +293,7 @@ impl Node {
         // Register the group with the failure detector before a candidate can request the replica's vote.
         self.liveness().open(group, brokers(voters), order.to_vec(), member.voted());
         self.groups.insert(group, member);
-        self.awake.wakes(group);
+        self.awake.mark_awake(group);
         // A heartbeat that arrived between the steps above found no replica, so check the peers' claims again.
         self.liveness().look_again();
     }
@@ -382,7 +382,7 @@ impl Node {
 
     /// Returns the leader to report to clients, including a leader that only another broker can reach. Returns `None` while the leader may have just failed.
     #[must_use]
-    pub fn told_leader(&self, group: PartitionId) -> Option<(BrokerId, Term)> {
+    pub fn leader_for_clients(&self, group: PartitionId) -> Option<(BrokerId, Term)> {
         // Clients refresh metadata as soon as their leader dies, possibly before this broker has noticed the closed connections.
         self.peers.look_for_ended();
         let now = self.now();
@@ -391,7 +391,7 @@ impl Node {
 
     /// Returns whether a broker is reachable, either directly or according to another broker.
     #[must_use]
-    pub fn is_heard_of(&self, broker: BrokerId) -> bool {
+    pub fn is_reported_alive(&self, broker: BrokerId) -> bool {
         let now = self.now();
         self.liveness().is_heard_of(broker, now)
     }
@@ -405,7 +405,7 @@ impl Node {
 
     /// Handles a peer's heartbeat and returns the acknowledgment.
     #[must_use]
-    pub fn heard(&self, from: BrokerId, beat: Beat) -> Option<Ack> {
+    pub fn handle_heartbeat(&self, from: BrokerId, beat: Beat) -> Option<Ack> {
         let stands = |group| {
             let standing = self.groups.here(group)?.standing();
             standing.alive.then_some((standing.term, standing.voted_for.broker))
@@ -419,21 +419,21 @@ impl Node {
         let beats = self.peers.beats().unwrap_or_else(Handle::current);
         // The `JoinSet` aborts the heartbeat task when this future is dropped.
         let mut sender = JoinSet::new();
-        sender.spawn_on(end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_beats()), &beats);
+        sender.spawn_on(end_broker_on_panic("the heartbeat task", Arc::clone(&self).send_heartbeats()), &beats);
 
         let (mut next_look, mut count, mut heard) = (Instant::now(), 0u32, BTreeMap::new());
         let mut turns = Watchdog::default();
         loop {
             let is_look = Instant::now() >= next_look;
-            self.turn(&mut turns, is_look);
+            self.record_progress(&mut turns, is_look);
             if is_look {
-                next_look = Instant::now() + if self.has_peers() { BEAT_EVERY } else { LOOK_WITHOUT_PEERS };
+                next_look = Instant::now() + if self.has_peers() { BEAT_EVERY } else { SINGLE_BROKER_POLL_INTERVAL };
                 if count.is_multiple_of(CLAIMS_EVERY) {
-                    self.look_behind(&self.check_claims());
+                    self.update_lag(&self.check_claims());
                 }
                 self.claim_begun();
                 self.refresh_all();
-                self.say_who_is_heard(&mut heard);
+                self.log_reachability_changes(&mut heard);
                 count = count.wrapping_add(1);
             }
             let (due, has_orphans) = self.due();
@@ -441,7 +441,7 @@ impl Node {
                 self.act(due);
             }
 
-            let wake = if has_orphans { next_look.min(Instant::now() + ORPHANS_EVERY) } else { next_look };
+            let wake = if has_orphans { next_look.min(Instant::now() + LEADERLESS_POLL_INTERVAL) } else { next_look };
             let suspects_at = self.liveness().suspects_at().map(|at| self.born + at);
             let wake = suspects_at.map_or(wake, |at| wake.min(at));
             if tokio::time::timeout_at(wake, self.first_peer.notified()).await.is_ok() {
@@ -451,13 +451,13 @@ impl Node {
     }
 
     /// Finds the lagging followers of the groups that this broker leads, to report them in the next heartbeats.
-    fn look_behind(&self, members: &[(PartitionId, Arc<dyn ReplicaHandle>)]) {
+    fn update_lag(&self, members: &[(PartitionId, Arc<dyn ReplicaHandle>)]) {
         if !self.has_peers() && self.behind_here().is_empty() {
             return;
         }
         let behind = {
             let mut lag = self.lag.lock();
-            lag.look(members.iter().map(|(group, member)| (*group, &**member)));
+            lag.update(members.iter().map(|(group, member)| (*group, &**member)));
             lag.behind()
         };
         self.liveness().set_behind(behind);
@@ -477,7 +477,7 @@ impl Node {
 
     /// Returns how many times this broker has suspected a peer of failure, and how many elections it has started.
     #[must_use]
-    pub fn counted(&self) -> (u64, u64) {
+    pub fn suspicion_and_election_counts(&self) -> (u64, u64) {
         (self.suspicions.load(Ordering::Relaxed), self.elections.load(Ordering::Relaxed))
     }
 
@@ -503,7 +503,7 @@ impl Node {
             Due::Elect(_) if self.flaws.has(Flaw::LeaderOnRecord) && member.standing().elected => {}
             Due::Elect(_) => {
                 self.elections.fetch_add(1, Ordering::Relaxed);
-                let over = self.over(group, &*member);
+                let over = self.expired_lease_term(group, &*member);
                 drop(tokio::spawn(async move { member.elect(over).await }));
             }
             Due::Heartbeat(_) => drop(tokio::spawn(async move { member.heartbeat().await })),
@@ -513,7 +513,7 @@ impl Node {
     /// Withdraws the claims of replicas that have stopped or lost leadership. Returns the claimed groups that are awake.
     fn check_claims(&self) -> Vec<(PartitionId, Arc<dyn ReplicaHandle>)> {
         let mut led = Vec::new();
-        for group in self.awake.next_look() {
+        for group in self.awake.groups_to_poll() {
             let Some(term) = self.liveness().claimed_in(group) else { continue };
             match self.groups.here(group).filter(|member| leads(&member.standing(), member.replica(), term)) {
                 Some(member) => led.push((group, member)),
@@ -557,7 +557,7 @@ impl Node {
     }
 
     /// Restarts replication to a peer that is reachable again, for the locally led groups in which it is missing entries.
-    pub(super) fn reach(&self, peer: BrokerId, reached: Reached) {
+    pub(super) fn resume_replication(&self, peer: BrokerId, reached: Reached) {
         let mut groups: BTreeSet<PartitionId> = reached.opened.into_iter().collect();
         if reached.is_back {
             let led = self.liveness().claimed_of(false, 1, 0);

@@ -7,7 +7,7 @@ use crate::raft::transport::groups::{ReplicaHandle, VoteKind, VotePolicy};
 
 impl Node {
     /// Returns the term of the local replica's current leader, which may be the replica itself, if openraft's lease no longer protects that leader.
-    pub fn over(&self, group: PartitionId, member: &dyn ReplicaHandle) -> Option<Term> {
+    pub fn expired_lease_term(&self, group: PartitionId, member: &dyn ReplicaHandle) -> Option<Term> {
         let (standing, now) = (member.standing(), self.now());
         let is_over = self.liveness().core_lease_ended(group, standing.term, standing.voted_for.broker, now);
         is_over.then_some(standing.term)

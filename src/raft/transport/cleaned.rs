@@ -9,11 +9,11 @@ use tonic::Status;
 use super::proto;
 use super::wire::Target;
 use crate::ids::{Offset, PartitionId, ReplicaId};
-use crate::log::cleaned::{CleanedCopy, Lent};
+use crate::log::cleaned::{CleanedCopy, CleanedChunk};
 use crate::log::disk::Lane;
 use crate::log::{Checkpoint, Log};
 use crate::protocol::batch::crc32c;
-use crate::raft::blocking::{check_room_to_clean, on_disk, swap};
+use crate::raft::blocking::{check_compaction_space, on_disk, swap};
 use crate::raft::node::Node;
 
 /// What is lent at a time; always one entry at least.
@@ -24,11 +24,11 @@ const REFUSE_AFTER: Duration = Duration::from_secs(1);
 /// Lends what a peer asks for, at the rate of moves. While a voter is away, writes may wait for that peer: then at once.
 pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Result<proto::LendCleanedReply, Status> {
     let (group, disk) = (log.id(), log.disk());
-    let lent = on_disk(&disk, Lane::Read, move || log.lend_cleaned(range, LENT_BYTES)).await;
+    let lent = on_disk(&disk, Lane::Read, move || log.read_cleaned_chunk(range, LENT_BYTES)).await;
     let lent = lent.map_err(|error| Status::unavailable(error.to_string()))?;
-    let Lent { entries, next, ends_segment, end, horizon, size_bytes } =
+    let CleanedChunk { entries, next, ends_segment, end, horizon, size_bytes } =
         lent.map_err(|error| Status::data_loss(error.to_string()))?;
-    if !entries.is_empty() && node.hears_all_voters(group) {
+    if !entries.is_empty() && node.all_voters_reachable(group) {
         node.peers().pace().take(entries.len()).await;
     }
     Ok(proto::LendCleanedReply {
@@ -43,7 +43,7 @@ pub(super) async fn lend(node: &Node, log: Arc<Log>, range: Range<Offset>) -> Re
 }
 
 /// Has no deadline, since the lender's rate may be low. The connection's probes end a call to a peer that is gone.
-async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<Lent, String> {
+async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<CleanedChunk, String> {
     let broker = lender.replica.broker;
     let link = node.peers().link(broker).ok_or_else(|| format!("the address of broker {broker} is unknown"))?;
     let request = proto::LendCleanedRequest { target: Some(lender.into()), first: range.start.0, end: range.end.0 };
@@ -53,7 +53,7 @@ async fn borrow(node: &Node, lender: Target, range: Range<Offset>) -> Result<Len
     if crc != crc32c(&[&entries]) {
         return Err(format!("{link:?}: entries were corrupted in transit"));
     }
-    Ok(Lent { entries, next: Offset(next), ends_segment, end: Offset(end), horizon: Offset(horizon), size_bytes })
+    Ok(CleanedChunk { entries, next: Offset(next), ends_segment, end: Offset(end), horizon: Offset(horizon), size_bytes })
 }
 
 /// Asks another replica for its cleaned end.
@@ -63,9 +63,9 @@ pub(crate) async fn cleaned_end(node: &Node, group: PartitionId, replica: Replic
 
 /// Makes a copy from another replica, and swaps it in. The error says why not.
 pub(crate) async fn copy(node: &Node, log: &Arc<Log>, from: ReplicaId, mut copy: CleanedCopy) -> Result<(), String> {
-    while !copy.wanted().is_empty() {
-        let lent = borrow(node, Target { group: log.id(), replica: from }, copy.wanted()).await?;
-        let taken = on_disk(&log.disk(), Lane::Background, move || copy.take(&lent).map(|()| copy)).await;
+    while !copy.remaining_offsets().is_empty() {
+        let lent = borrow(node, Target { group: log.id(), replica: from }, copy.remaining_offsets()).await?;
+        let taken = on_disk(&log.disk(), Lane::Background, move || copy.write_chunk(&lent).map(|()| copy)).await;
         copy = taken.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     }
     swap(log, copy.into_swap()).await.map_err(|error| error.to_string())
@@ -74,7 +74,7 @@ pub(crate) async fn copy(node: &Node, log: &Arc<Log>, from: ReplicaId, mut copy:
 /// Copies all cleaned segments up to `end`, if the disk has room for them beside the present ones.
 async fn copy_whole(node: &Node, log: &Arc<Log>, from: ReplicaId, end: Offset) -> Result<(), String> {
     let bytes = borrow(node, Target { group: log.id(), replica: from }, Range::default()).await?.size_bytes;
-    check_room_to_clean(log, bytes).await.map_err(|error| error.to_string())?;
+    check_compaction_space(log, bytes).await.map_err(|error| error.to_string())?;
     copy(node, log, from, CleanedCopy::whole(log, end)).await
 }
 

@@ -21,9 +21,9 @@ use crate::flaws::Flaws;
 use crate::ids::{BrokerId, Incarnation, LogId, PartitionId, PartitionIndex, RaftIndex, ReplicaId, Term, TopicId};
 use crate::log::disk::Disk;
 use crate::log::disk::mem_disk::MemDisk;
-use crate::log::entry::{Body, NewEntry};
+use crate::log::entry::{EntryBody, NewEntry};
 use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, OpenAfter};
+use crate::log::{Log, LogConfig, PreviousShutdown};
 use crate::metrics::Metrics;
 use crate::net::{BoxFuture, Connection, Listener, Network};
 use crate::protocol::compression::Compression;
@@ -106,10 +106,10 @@ fn stores(count: i32) -> Vec<LogStore> {
         Flusher::new(Arc::clone(&disk), Arc::new(Metrics::new(&[], &[])), Arc::new(|fatal| panic!("{fatal:?}")));
     let store = |number| {
         let id = PartitionId { topic: TopicId([1; 16]), partition: PartitionIndex(number) };
-        let after = OpenAfter { clean: false };
+        let after = PreviousShutdown { clean: false };
         let (log, _) = Log::open(Arc::clone(&disk), Arc::clone(&journal), id, LogConfig::default(), after).unwrap();
         for index in 0..ENTRIES {
-            let body = Body::Records(batch(if index < BATCHES { BATCH_BYTES - 200 } else { 10 }));
+            let body = EntryBody::Records(batch(if index < BATCHES { BATCH_BYTES - 200 } else { 10 }));
             log.append(&[NewEntry { id: entry_id(index), body }]).unwrap();
         }
         log.save_committed(entry_id(ENTRIES - 1));

@@ -234,7 +234,7 @@ async fn vote_for(
 ) -> Result<VoteResponse<TypeConfig>, Status> {
     let (candidate, term) = (candidacy.vote.leader_id.voted_for, Term(candidacy.vote.leader_id.term));
     node.may_vote(group, candidate, term, asked).map_err(Status::unavailable)?;
-    let answer = member.vote(candidacy, is_pre, node.over(group, &*member)).await.map_err(Status::unavailable)?;
+    let answer = member.vote(candidacy, is_pre, node.expired_lease_term(group, &*member)).await.map_err(Status::unavailable)?;
     // A core that has reached the term may have voted for the candidate, or may still do so.
     if asked != VoteKind::PreVote && !answer.vote_granted && answer.vote.leader_id.term < term.0 {
         node.did_not_vote(group, candidate, term);
@@ -248,7 +248,7 @@ impl Liveness for Service {
         self.check(&request)?;
         let is_disk_full = request.get_ref().is_disk_full;
         let (from, beat) = wire::beat(request.into_inner())?;
-        let ack = self.node.heard(from, beat);
+        let ack = self.node.handle_heartbeat(from, beat);
         let ack = ack.ok_or_else(|| {
             Status::not_found(format!("broker {} does not belong to this cluster, or has already sent a newer heartbeat", from.0))
         })?;

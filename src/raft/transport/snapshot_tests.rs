@@ -6,8 +6,8 @@ use super::proto;
 use super::wire::Target;
 use crate::ids::{BrokerId, LogId, Offset, RaftIndex};
 use crate::log::Checkpoint;
-use crate::machine::Machine as _;
-use crate::machine::partition::PartitionMachine;
+use crate::machine::StateMachine as _;
+use crate::machine::partition::PartitionState;
 use crate::protocol::batch::crc32c;
 use crate::raft::applier::encode_stored_membership;
 use crate::raft::cluster_kit::{Cluster, ID, replica};
@@ -21,7 +21,7 @@ async fn send_snapshot(cluster: &Cluster, id: LogId) -> Result<(), tonic::Status
         next_offset: Offset(1),
         log_start: Offset(0),
         epochs: Vec::new(),
-        machine: PartitionMachine::default().snapshot(),
+        machine: PartitionState::default().snapshot(),
         place: None,
         roll: false,
     };
@@ -44,7 +44,7 @@ async fn cleaned_segments_are_copied_only_for_a_snapshot_that_is_ahead() {
     let cluster = Cluster::start(3, 3).await;
     let term = cluster.elect(1).await;
     let applied = cluster.propose(1, term, "record").await.unwrap().id;
-    cluster.until("broker 2 has applied it", |it| it.seen(2).is_some_and(|seen| seen.next_offset == Offset(1))).await;
+    cluster.until("broker 2 has applied it", |it| it.applied_state(2).is_some_and(|seen| seen.next_offset == Offset(1))).await;
 
     send_snapshot(&cluster, applied).await.unwrap();
     let ahead = LogId { index: RaftIndex(applied.index.0 + 1), ..applied };

@@ -1,12 +1,12 @@
 //! Shared code for the user, ACL and quota handlers: committing changes and decoding ACL filters.
 
-use super::alter::{Refused, change_failed, denied};
+use super::alter::{ApiError, change_failed, denied};
 use crate::controller::handle::ChangeError;
 use crate::machine::access::{
-    Access, AclFilter, Change, NAME_BYTES_MAX, Operation, Pattern, PatternFilter, Permission, ResourceType,
+    Access, AclFilter, AccessChange, NAME_BYTES_MAX, Operation, Pattern, PatternFilter, Permission, ResourceType,
 };
 use crate::machine::controller::record::encode_entry;
-use crate::machine::controller::{Controller, Level, Record};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion, Record};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_acls::DeleteAclsFilter;
 use crate::server::call::Call;
@@ -18,11 +18,11 @@ const ENTRY_BYTES_MAX: usize = 3 << 20;
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
-pub(super) fn invalid(why: impl Into<String>) -> Refused {
+pub(super) fn invalid(why: impl Into<String>) -> ApiError {
     (ErrorCode::INVALID_REQUEST, why.into())
 }
 
-pub(super) fn too_many(what: &str, limit: usize) -> Refused {
+pub(super) fn too_many(what: &str, limit: usize) -> ApiError {
     (ErrorCode::POLICY_VIOLATION, format!("There can be at most {limit} {what}."))
 }
 
@@ -35,7 +35,7 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// Checks that security is enabled on this broker and that the client may perform `operation` on the cluster.
-pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), Refused> {
+pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), ApiError> {
     if !call.is_enforced && !call.context.security.is_configured {
         let why = "This broker has no authorizer: every client may do everything.";
         return Err((ErrorCode::SECURITY_DISABLED, why.to_owned()));
@@ -44,12 +44,12 @@ pub(super) fn check_for_acls(call: &Call, operation: Operation) -> Result<(), Re
 }
 
 /// Runs `decide` on the latest controller state, commits the resulting changes and waits until every reachable broker has applied them.
-pub(super) async fn change<T>(
+pub(super) async fn commit_access_changes<T>(
     call: &Call,
-    decide: impl Fn(&Access) -> Result<(Vec<Change>, T), Refused>,
-) -> Result<T, Refused> {
-    let decide = |controller: &Controller| {
-        if controller.level() < Level::SECURITY {
+    decide: impl Fn(&Access) -> Result<(Vec<AccessChange>, T), ApiError>,
+) -> Result<T, ApiError> {
+    let decide = |controller: &ClusterMetadata| {
+        if controller.cluster_version() < ClusterVersion::SECURITY {
             let why = "Users, ACLs and quotas need a newer cluster version: run `ottla cluster upgrade`.";
             return Err((ErrorCode::UNSUPPORTED_VERSION, why.to_owned()));
         }
@@ -78,8 +78,8 @@ pub(super) async fn change<T>(
 }
 
 /// Decodes the ACL filter of a DeleteAcls or DescribeAcls request.
-pub(super) fn filter(wire: &DeleteAclsFilter) -> Result<AclFilter, Refused> {
-    fn any_or<T>(code: i8, of: fn(i8) -> Option<T>, unknown: &str) -> Result<Option<T>, Refused> {
+pub(super) fn filter(wire: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {
+    fn any_or<T>(code: i8, of: fn(i8) -> Option<T>, unknown: &str) -> Result<Option<T>, ApiError> {
         if code == ANY { Ok(None) } else { of(code).map(Some).ok_or_else(|| invalid(unknown)) }
     }
     let (pattern, entry) = ("Unknown patternFilter.", "Unknown entryFilter.");

@@ -4,7 +4,7 @@ use super::coordinator_topics;
 use crate::ids::ProducerIdentity;
 use crate::machine::access::Operation;
 use crate::machine::controller::names::OFFSETS_TOPIC;
-use crate::machine::transactions::{Join, Partitions};
+use crate::machine::transactions::{AddPartitions, Partitions};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use crate::server::call::Call;
@@ -26,7 +26,7 @@ async fn add(call: &Call, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorC
     coordinator_topics::create(call, OFFSETS_TOPIC).await?;
     let partitions = partition_of_group(call, &request.group_id).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     let producer = ProducerIdentity::new(request.producer_id, request.producer_epoch);
-    let join = Join { producer, partitions, adds: true, connection: Some(call.connection) };
+    let join = AddPartitions { producer, partitions, adds: true, connection: Some(call.connection) };
     call.context.transactions.join_here(&request.transactional_id, join).await.map(drop)
 }
 

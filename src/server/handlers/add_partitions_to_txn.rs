@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ids::{PartitionId, ProducerIdentity};
 use crate::machine::access::Operation;
 use crate::machine::controller::names::{OFFSETS_TOPIC, is_internal};
-use crate::machine::transactions::{Join, Partitions};
+use crate::machine::transactions::{AddPartitions, Partitions};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
@@ -53,7 +53,7 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
 
     let look_up = || {
         let topics = named.iter().zip(&allowed).flat_map(|((name, indexes), allowed)| {
-            indexes.iter().map(move |index| Ok((allowed.and_then(|()| find(call, name, *index))?, *name)))
+            indexes.iter().map(move |index| Ok((allowed.and_then(|()| resolve_partition(call, name, *index))?, *name)))
         });
         topics.collect::<Vec<Result<_, ErrorCode>>>()
     };
@@ -68,7 +68,7 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
         let mut partitions = Partitions::default();
         found.iter().flatten().for_each(|(id, name)| partitions.insert(*id, name));
         let producer = ProducerIdentity::new(asked.producer_id, asked.producer_epoch);
-        let join = Join { producer, partitions, adds: !asked.verify_only, connection: Some(call.connection) };
+        let join = AddPartitions { producer, partitions, adds: !asked.verify_only, connection: Some(call.connection) };
         call.context
             .transactions
             .join_here(&asked.transactional_id, join)
@@ -103,7 +103,7 @@ fn authorize<'a>(call: &Call, id: &str, topics: impl Iterator<Item = &'a Text>) 
     topics.map(|name| whole.and_then(|()| of_topic(name))).chain([whole]).collect()
 }
 
-fn find(call: &Call, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {
+fn resolve_partition(call: &Call, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {
     // `__consumer_offsets` is the only internal topic that accepts transaction markers, and only brokers (v4 and later) may add it directly.
     if is_internal(topic) && (topic != OFFSETS_TOPIC || call.version() < BATCHED_FROM) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::controller::handle::ChangeError;
 use crate::machine::access::Operation;
 use crate::machine::controller::configs::DRAIN;
-use crate::machine::controller::{Controller, Record, Refusal, Resource};
+use crate::machine::controller::{ClusterMetadata, Record, ControllerError, Resource};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::server::call::Call;
@@ -15,17 +15,17 @@ const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 
 /// An error code and a human-readable error message.
-pub(super) type Refused = (ErrorCode, String);
+pub(super) type ApiError = (ErrorCode, String);
 /// The outcome of the changes to one resource.
-pub(super) type Outcome = Result<(), Refused>;
+pub(super) type Outcome = Result<(), ApiError>;
 
 /// Converts a controller rejection into an error code and message.
-pub(super) fn refused(refusal: Refusal) -> Refused {
+pub(super) fn controller_error(refusal: ControllerError) -> ApiError {
     (error::controller(refusal.kind), refusal.message)
 }
 
 /// Pairs an authorization or quota error code with its message. The messages match Kafka's, because clients display them.
-pub(super) fn denied(code: ErrorCode) -> Refused {
+pub(super) fn denied(code: ErrorCode) -> ApiError {
     let why = match code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
@@ -43,7 +43,7 @@ pub(super) fn check_configs(call: &Call, operation: Operation, resource_type: i8
 }
 
 /// Converts a failed controller change into an error code and message.
-pub(super) fn change_failed(failure: ChangeError<Refused>) -> Refused {
+pub(super) fn change_failed(failure: ChangeError<ApiError>) -> ApiError {
     match failure {
         ChangeError::Refused(refused) => refused,
         // Clients retry on `NOT_CONTROLLER`, either on this broker or on another one.
@@ -52,7 +52,7 @@ pub(super) fn change_failed(failure: ChangeError<Refused>) -> Refused {
 }
 
 /// Alters each resource of a request in order, and rejects resources that are listed more than once. Returns each resource's type and name with its error code and message.
-pub(super) async fn each<R, F: Future<Output = Outcome>>(
+pub(super) async fn alter_each<R, F: Future<Output = Outcome>>(
     call: &Call,
     resources: Vec<R>,
     name: fn(&R) -> (i8, Text),
@@ -72,7 +72,7 @@ pub(super) async fn each<R, F: Future<Output = Outcome>>(
 }
 
 /// Splits the items of a request into those that pass `check` and those that `check` rejects.
-pub(super) fn admit<T: Clone>(parts: &[T], check: impl Fn(&T) -> Outcome) -> (Vec<T>, Vec<(T, Refused)>) {
+pub(super) fn partition_by_check<T: Clone>(parts: &[T], check: impl Fn(&T) -> Outcome) -> (Vec<T>, Vec<(T, ApiError)>) {
     let (mut admitted, mut refusals) = (Vec::new(), Vec::new());
     for part in parts {
         match check(part) {
@@ -142,11 +142,11 @@ pub(super) async fn change(
     call: &Call,
     (resource_type, name): (i8, &str),
     validate_only: bool,
-    decide: impl Fn(&Controller, Resource) -> Result<Vec<Record>, Refusal>,
+    decide: impl Fn(&ClusterMetadata, Resource) -> Result<Vec<Record>, ControllerError>,
 ) -> Outcome {
     let changed = call.context.controller.change(|controller| {
-        let resource = controller.find_resource(resource_type, name).map_err(refused)?;
-        let records = decide(controller, resource).map_err(refused)?;
+        let resource = controller.find_resource(resource_type, name).map_err(controller_error)?;
+        let records = decide(controller, resource).map_err(controller_error)?;
         let records = if validate_only { Vec::new() } else { records };
         Ok((records.clone(), records))
     });

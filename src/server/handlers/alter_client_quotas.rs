@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::access::{self, check_name, invalid, too_many};
-use super::alter::{self, Outcome, Refused, denied};
-use crate::machine::access::{Access, Change, ENTRIES_MAX, Entity, EntityType, Operation, Quota, Rate};
+use super::alter::{self, Outcome, ApiError, denied};
+use crate::machine::access::{Access, AccessChange, ENTRIES_MAX, Entity, EntityType, Operation, Quota, Rate};
 use crate::protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, AlterClientQuotasResult, OpData};
 use crate::protocol::messages::describe_client_quotas::EntityData;
 use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use crate::server::call::Call;
 
-type Wanted = Result<(Entity, Vec<(Quota, Option<Rate>)>), Refused>;
+type QuotaAlteration = Result<(Entity, Vec<(Quota, Option<Rate>)>), ApiError>;
 
 /// Handles one AlterClientQuotas request.
 pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
@@ -29,9 +29,9 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
     AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
 }
 
-async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Outcome>, Refused> {
+async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Outcome>, ApiError> {
     call.check_cluster(Operation::AlterConfigs).map_err(denied)?;
-    let mut wanted: Vec<Wanted> = request.entries.iter().map(|entry| read(entry).map_err(invalid)).collect();
+    let mut wanted: Vec<QuotaAlteration> = request.entries.iter().map(|entry| parse_entry(entry).map_err(invalid)).collect();
     let mut counts: BTreeMap<Entity, usize> = BTreeMap::new();
     wanted.iter().flatten().for_each(|(entity, _)| *counts.entry(entity.clone()).or_default() += 1);
     for one in wanted.iter_mut().filter(|one| one.as_ref().is_ok_and(|(entity, _)| counts[entity] > 1)) {
@@ -42,7 +42,7 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
         let (known, mut changes) = (&access.quotas, Vec::new());
         for (entity, rates) in wanted.iter().flatten().filter(|_| !request.validate_only) {
             let news = rates.iter().filter(|(quota, rate)| known.get(entity, *quota) != *rate);
-            changes.extend(news.map(|(quota, rate)| Change::Quota(entity.clone(), *quota, *rate)));
+            changes.extend(news.map(|(quota, rate)| AccessChange::Quota(entity.clone(), *quota, *rate)));
         }
         let new = wanted.iter().flatten().filter(|(entity, _)| !known.0.contains_key(entity)).count();
         if known.0.len() + new > ENTRIES_MAX {
@@ -51,14 +51,14 @@ async fn alter(call: &Call, request: &AlterClientQuotasRequest) -> Result<Vec<Ou
             Ok((changes, ()))
         }
     };
-    let made = access::change(call, decide).await;
+    let made = access::commit_access_changes(call, decide).await;
     Ok(wanted.into_iter().map(|one| one.and(made.clone())).collect())
 }
 
 /// The quota changes for one entity. A rate of `None` removes the quota.
 type Rates = Vec<(Quota, Option<Rate>)>;
 
-fn read(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String> {
+fn parse_entry(entry: &AlterClientQuotasEntry) -> Result<(Entity, Rates), String> {
     let (entity, mut seen, mut rates) = (entity(&entry.entity)?, BTreeSet::new(), Vec::new());
     for op in &entry.ops {
         check_name(&op.key)?;

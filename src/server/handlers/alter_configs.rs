@@ -1,7 +1,7 @@
 //! AlterConfigs: replaces a resource's entire configuration. Supported for old clients; newer clients use IncrementalAlterConfigs.
 
 use super::alter::{self, Outcome};
-use crate::machine::controller::Controller;
+use crate::machine::controller::ClusterMetadata;
 use crate::protocol::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use crate::protocol::value::Text;
@@ -11,7 +11,7 @@ use crate::server::call::Call;
 pub async fn handle(call: &Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let name = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let alter = |resource| replace(call, resource, request.validate_only);
-    let altered = alter::each(call, request.resources, name, alter).await;
+    let altered = alter::alter_each(call, request.resources, name, alter).await;
     let response = |((resource_type, resource_name), (error_code, error_message))| AlterConfigsResourceResponse {
         error_code,
         error_message,
@@ -30,6 +30,6 @@ async fn replace(call: &Call, resource: AlterConfigsResource, validate_only: boo
     let value = |value: &Option<Text>| value.as_deref().map(str::to_owned);
     let configs: Vec<_> =
         resource.configs.iter().map(|config| (config.name.to_string(), value(&config.value))).collect();
-    let decide = |controller: &Controller, resource| controller.decide_replace_configs(resource, &configs);
+    let decide = |controller: &ClusterMetadata, resource| controller.decide_replace_configs(resource, &configs);
     alter::change(call, (resource_type, name), validate_only, decide).await
 }

@@ -1,9 +1,9 @@
 //! AlterPartitionReassignments: starts or cancels partition reassignments (KIP-455).
 
-use super::alter::{self, Refused, change_failed, denied, refused};
+use super::alter::{self, ApiError, change_failed, denied, controller_error};
 use crate::ids::BrokerId;
 use crate::machine::access::Operation;
-use crate::machine::controller::Controller;
+use crate::machine::controller::ClusterMetadata;
 use crate::machine::controller::reassign::ReassignmentRequest;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::alter_partition_reassignments::{
@@ -22,7 +22,7 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
     };
     if let Err(code) = call.check_cluster(Operation::Alter) {
         let why = denied(code);
-        let responses = answers(call, request.topics, std::iter::repeat(Err(why.clone())));
+        let responses = topic_responses(call, request.topics, std::iter::repeat(Err(why.clone())));
         return AlterPartitionReassignmentsResponse {
             error_code: code,
             error_message: Some(why.1.into()),
@@ -39,8 +39,8 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
         };
     }
 
-    let wanted: Vec<ReassignmentRequest> = request.topics.iter().flat_map(wanted).collect();
-    let decide = |controller: &Controller| {
+    let wanted: Vec<ReassignmentRequest> = request.topics.iter().flat_map(reassignment_requests).collect();
+    let decide = |controller: &ClusterMetadata| {
         let decided = controller.decide_reassign(&wanted, may_resize);
         let records = decided.iter().flatten().flatten().cloned().collect();
         Ok((records, decided))
@@ -58,15 +58,15 @@ pub async fn handle(call: &Call, request: AlterPartitionReassignmentsRequest) ->
     {
         call.audit_change(format_args!("replicas of {topic}-{partition}: {brokers:?}"));
     }
-    let outcomes = decided.into_iter().map(|outcome| outcome.map(drop).map_err(refused));
-    let responses = answers(call, request.topics, outcomes);
+    let outcomes = decided.into_iter().map(|outcome| outcome.map(drop).map_err(controller_error));
+    let responses = topic_responses(call, request.topics, outcomes);
     AlterPartitionReassignmentsResponse { error_code: ErrorCode::NONE, responses, ..empty }
 }
 
-fn answers(
+fn topic_responses(
     call: &Call,
     topics: Vec<ReassignableTopic>,
-    mut outcomes: impl Iterator<Item = Result<(), Refused>>,
+    mut outcomes: impl Iterator<Item = Result<(), ApiError>>,
 ) -> Vec<ReassignableTopicResponse> {
     let responses = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
@@ -80,7 +80,7 @@ fn answers(
     responses.collect()
 }
 
-fn wanted(topic: &ReassignableTopic) -> impl Iterator<Item = ReassignmentRequest> {
+fn reassignment_requests(topic: &ReassignableTopic) -> impl Iterator<Item = ReassignmentRequest> {
     topic.partitions.iter().map(|partition| ReassignmentRequest {
         topic: topic.name.to_string(),
         partition: partition.partition_index,

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::access::{self, check_name, too_many};
-use super::alter::{self, Outcome, Refused, denied};
-use crate::machine::access::{Access, Change, Credential, ENTRIES_MAX, NAME_BYTES_MAX, Operation, ScramHash};
+use super::alter::{self, Outcome, ApiError, denied};
+use crate::machine::access::{Access, AccessChange, Credential, ENTRIES_MAX, NAME_BYTES_MAX, Operation, ScramHash};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
@@ -15,7 +15,7 @@ use crate::security::scram;
 use crate::server::call::Call;
 
 /// The requested change to a user's credential. `None` deletes the credential.
-type Wanted = Result<(ScramHash, Option<Credential>), Refused>;
+type CredentialAlteration = Result<(ScramHash, Option<Credential>), ApiError>;
 
 /// Handles one AlterUserScramCredentials request.
 pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse {
@@ -23,7 +23,7 @@ pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> A
     let deletions =
         request.deletions.iter().map(|it| (&it.name, hash(&it.name, it.mechanism).map(|hash| (hash, None))));
     let upsertions = request.upsertions.iter().map(|it| (&it.name, allowed.clone().and_then(|()| upsertion(call, it))));
-    let mut wanted: BTreeMap<&Text, Wanted> = BTreeMap::new();
+    let mut wanted: BTreeMap<&Text, CredentialAlteration> = BTreeMap::new();
     for (user, one) in deletions.chain(upsertions) {
         let twice = (ErrorCode::DUPLICATE_RESOURCE, "A user credential cannot be altered twice in the same request");
         let one = wanted.remove(user).map_or(one, |first| first.and(Err((twice.0, twice.1.to_owned()))));
@@ -31,7 +31,7 @@ pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> A
     }
 
     let outcomes = match allowed {
-        Ok(()) => access::change(call, |access| Ok(decide(access, &wanted))).await,
+        Ok(()) => access::commit_access_changes(call, |access| Ok(decide(access, &wanted))).await,
         Err(why) => Err(why),
     };
     let outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); wanted.len()]);
@@ -42,18 +42,18 @@ pub async fn handle(call: &Call, request: AlterUserScramCredentialsRequest) -> A
     AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
 }
 
-fn unacceptable(why: impl Into<String>) -> Refused {
+fn unacceptable(why: impl Into<String>) -> ApiError {
     (ErrorCode::UNACCEPTABLE_CREDENTIAL, why.into())
 }
 
-fn hash(user: &str, mechanism: i8) -> Result<ScramHash, Refused> {
+fn hash(user: &str, mechanism: i8) -> Result<ScramHash, ApiError> {
     if user.is_empty() {
         return Err(unacceptable("Username must not be empty"));
     }
     ScramHash::from_code(mechanism).ok_or((ErrorCode::UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism".to_owned()))
 }
 
-fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> Wanted {
+fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> CredentialAlteration {
     let (hash, iterations) = (hash(&wire.name, wire.mechanism)?, u32::try_from(wire.iterations).unwrap_or(0));
     check_name(&wire.name).map_err(unacceptable)?;
     Err(unacceptable(match iterations {
@@ -67,7 +67,7 @@ fn upsertion(call: &Call, wire: &ScramCredentialUpsertion) -> Wanted {
     }))
 }
 
-fn decide(access: &Access, wanted: &BTreeMap<&Text, Wanted>) -> (Vec<Change>, Vec<Outcome>) {
+fn decide(access: &Access, wanted: &BTreeMap<&Text, CredentialAlteration>) -> (Vec<AccessChange>, Vec<Outcome>) {
     let mut changes = Vec::new();
     let outcomes = wanted.iter().map(|(user, one)| {
         let ((hash, credential), known) = (one.clone()?, access.users.get(user.as_str()));
@@ -78,7 +78,7 @@ fn decide(access: &Access, wanted: &BTreeMap<&Text, Wanted>) -> (Vec<Change>, Ve
         if known.is_none() && access.users.len() + changes.len() >= ENTRIES_MAX {
             return Err(too_many("users", ENTRIES_MAX));
         }
-        changes.push(Change::Credential(user.to_string(), hash, credential));
+        changes.push(AccessChange::Credential(user.to_string(), hash, credential));
         Ok(())
     });
     let outcomes = outcomes.collect();

@@ -1,6 +1,6 @@
 //! ApiVersions: reports the supported APIs and the cluster's features. Needs no authentication, and responds even if the request version is unsupported.
 
-use crate::machine::controller::{Controller, Level};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion};
 use crate::protocol::api::ApiKey;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -28,8 +28,8 @@ pub(super) struct Feature {
 }
 
 /// Returns the supported Kafka 4.4 features and the cluster version feature. Kafka's other features enable share groups and streams groups, which Ottla does not implement.
-pub(super) fn features(level: Level, transaction_version: i16) -> [Feature; 4] {
-    let number = |level: Level| i16::try_from(level.0).unwrap_or(i16::MAX);
+pub(super) fn features(level: ClusterVersion, transaction_version: i16) -> [Feature; 4] {
+    let number = |level: ClusterVersion| i16::try_from(level.0).unwrap_or(i16::MAX);
     [
         // Enables the consumer group protocol (KIP-848).
         Feature { name: "group.version", lowest: 0, highest: 1, now: 1 },
@@ -37,21 +37,21 @@ pub(super) fn features(level: Level, transaction_version: i16) -> [Feature; 4] {
         Feature { name: "metadata.version", lowest: 7, highest: 33, now: 33 },
         Feature {
             name: LEVEL_FEATURE,
-            lowest: number(Level::FIRST),
-            highest: number(Level::NEWEST),
+            lowest: number(ClusterVersion::FIRST),
+            highest: number(ClusterVersion::NEWEST),
             now: number(level),
         },
         Feature {
             name: TRANSACTION_FEATURE,
             lowest: 0,
             highest: 2,
-            now: if level >= Level::TRANSACTIONS { transaction_version } else { 0 },
+            now: if level >= ClusterVersion::TRANSACTIONS { transaction_version } else { 0 },
         },
     ]
 }
 
 /// Returns the finalized features epoch, which increases with the cluster version. Clients trust the broker with the highest epoch and ignore negative epochs. The first Ottla release reports 1.
-fn features_epoch(level: Level) -> i64 {
+fn features_epoch(level: ClusterVersion) -> i64 {
     1 + i64::from(level.0)
 }
 
@@ -66,7 +66,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     }
 
     let api_keys = ApiKey::advertised().map(|(api, versions)| row(api, *versions.start(), *versions.end()));
-    let level = call.context.controller.read(Controller::level);
+    let level = call.context.controller.read(ClusterMetadata::cluster_version);
     let features = features(level, call.context.transaction_rules.version);
     let can_read = |feature: &&Feature| feature.lowest > 0 || call.version() >= LEVEL_ZERO_FROM;
     ApiVersionsResponse {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::alter::Outcome;
 use crate::ids::{PartitionId, PartitionIndex};
-use crate::machine::controller::{Controller, Level};
-use crate::machine::topic_config::{Kind, Source};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion};
+use crate::machine::topic_config::{ConfigType, Source};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
 pub use crate::replica::CompactionStatus;
@@ -32,19 +32,19 @@ pub(super) fn describe(context: &Context, topic: &str) -> impl Iterator<Item = D
         value: serde_json::to_string(&replica.compaction_status()).ok().map(Into::into),
         read_only: true,
         config_source: Source::Default.code(),
-        config_type: Kind::String.code(),
+        config_type: ConfigType::String.code(),
         ..Default::default()
     })
 }
 
-pub(super) fn request_cleaning(context: &Context, topic: &str, validate_only: bool) -> Outcome {
+pub(super) fn request_compaction(context: &Context, topic: &str, validate_only: bool) -> Outcome {
     let unknown = || (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("The topic '{topic}' does not exist."));
     let replicas = replicas(context, topic).ok_or_else(unknown)?;
     let refusal = if replicas.iter().any(|replica| replica.coordinates()) {
         "This topic needs no compaction: its coordinators store the latest values in checkpoints."
     } else if replicas.iter().any(|replica| !replica.config().compact) {
         "The topic's cleanup.policy does not include compact."
-    } else if context.controller.read(Controller::level) < Level::COMPACTION {
+    } else if context.controller.read(ClusterMetadata::cluster_version) < ClusterVersion::COMPACTION {
         "The cluster version is too low for compaction: run `ottla cluster upgrade`."
     } else {
         replicas.iter().filter(|it| !validate_only && it.group().term().is_some()).for_each(|it| it.request_cleaning());

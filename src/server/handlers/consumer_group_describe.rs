@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::group;
 use crate::machine::access::{Operation, ResourceType};
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::consumer_group_describe::DescribedGroup;
 use crate::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
@@ -42,15 +42,15 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
     }
 
     let group_id = id.detached();
-    let asked = group::ask(call, id, false, move |turn, ticket| {
+    let asked = group::call_coordinator(call, id, false, move |turn, ticket| {
         let described = turn.shard.describe_consumers(&group_id);
-        turn.out.answer(ticket, Answer::DescribedConsumers(described));
+        turn.out.respond(ticket, GroupResponse::DescribedConsumers(described));
     });
     match asked.await {
-        Ok(Answer::DescribedConsumers(described)) if !call.is_restricted() || sees_topics(call, &described) => {
+        Ok(GroupResponse::DescribedConsumers(described)) if !call.is_restricted() || sees_topics(call, &described) => {
             described
         }
-        Ok(Answer::DescribedConsumers(_)) => DescribedGroup {
+        Ok(GroupResponse::DescribedConsumers(_)) => DescribedGroup {
             error_message: Some(
                 "The group has described topic(s) that the client is not authorized to describe.".into(),
             ),

@@ -7,7 +7,7 @@ use crate::machine::access::Operation;
 use crate::machine::groups::consumer::heartbeat::PendingHeartbeat;
 use crate::machine::groups::consumer::record::Partitions;
 use crate::machine::groups::consumer::{Heartbeat, compile};
-use crate::machine::groups::{Answer, Viewer};
+use crate::machine::groups::{GroupResponse, AclIdentity};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::consumer_group_heartbeat::TopicPartitions;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -27,12 +27,12 @@ pub async fn handle(
     let mut topics = request.subscribed_topic_names.iter().flatten();
     let allowed = call.check_group(Operation::Read, &request.group_id);
     if let Err(code) = allowed.and_then(|()| topics.try_for_each(|name| call.check_topic(Operation::Describe, name))) {
-        return refused(code, None);
+        return error_response(code, None);
     }
     let names = [Some(&request.member_id), request.instance_id.as_ref(), request.rack_id.as_ref()];
     if names.into_iter().flatten().any(|name| name.len() > group::NAME_BYTES_MAX) {
         let message = format!("MemberId, InstanceId and RackId may be at most {} bytes long.", group::NAME_BYTES_MAX);
-        return refused(ErrorCode::INVALID_REQUEST, Some(message));
+        return error_response(ErrorCode::INVALID_REQUEST, Some(message));
     }
 
     let id = request.group_id.detached();
@@ -43,18 +43,18 @@ pub async fn handle(
     // Compile the regex here rather than in the coordinator, where it would delay other requests.
     match heartbeat.regex.as_deref().filter(|regex| !regex.is_empty()).map(compile).transpose() {
         Ok(compiled) => heartbeat.compiled = compiled,
-        Err(refusal) => return refused(refusal.code, Some(refusal.message)),
+        Err(refusal) => return error_response(refusal.code, Some(refusal.message)),
     }
 
     // The frame has been freed. Hold its memory permit until the coordinator has processed the copied data.
     let held = std::mem::take(memory);
-    let asked = group::ask(call, &group_id, false, move |turn, ticket| {
+    let asked = group::call_coordinator(call, &group_id, false, move |turn, ticket| {
         let beat = PendingHeartbeat { ticket, heartbeat, must_have_id, new_id };
         turn.shard.consumer_heartbeat(turn.now, &id, beat, turn.out);
         drop(held);
     });
     match asked.await {
-        Ok(Answer::Heartbeat(mut response)) => {
+        Ok(GroupResponse::Heartbeat(mut response)) => {
             // Filter the assignment, because the regex may have been resolved with another member's permissions.
             if let Some(assignment) = response.assignment.as_mut().filter(|_| call.is_restricted()) {
                 let name = |it: &TopicPartitions| call.context.controller.topic_name(it.topic_id);
@@ -63,7 +63,7 @@ pub async fn handle(
             response
         }
         Ok(other) => panic!("unexpected coordinator response to ConsumerGroupHeartbeat: {other:?}"),
-        Err(code) => refused(code, None),
+        Err(code) => error_response(code, None),
     }
 }
 
@@ -83,7 +83,7 @@ fn heartbeat(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Heartbeat {
         owned: request.topic_partitions.map(partitions),
         client_id: Text::from(group::truncate_name(call.header.client_id.as_deref().unwrap_or_default())),
         client_host: format!("/{}", call.peer.ip()).into(),
-        viewer: call.is_restricted().then(|| Viewer { principal: principal.name().into(), address: call.peer.ip() }),
+        viewer: call.is_restricted().then(|| AclIdentity { principal: principal.name().into(), address: call.peer.ip() }),
     }
 }
 
@@ -96,6 +96,6 @@ fn partitions(told: Vec<TopicPartitions>) -> Partitions {
     partitions
 }
 
-fn refused(error_code: ErrorCode, message: Option<String>) -> ConsumerGroupHeartbeatResponse {
+fn error_response(error_code: ErrorCode, message: Option<String>) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse { error_code, error_message: message.map(Text::from), ..Default::default() }
 }

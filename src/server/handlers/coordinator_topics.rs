@@ -3,7 +3,7 @@
 use tokio::time::{Duration, Instant};
 
 use super::create_topics;
-use crate::machine::controller::{Controller, Level};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::value::Text;
@@ -43,6 +43,6 @@ pub(super) async fn create(call: &Call, name: &'static str) -> Result<(), ErrorC
 /// Returns whether the cluster version supports transactions. Catches up with the controller before returning `false`, in case the cluster was just upgraded.
 pub(super) async fn has_transactions(call: &Call) -> bool {
     let controller = &call.context.controller;
-    let has_level = || controller.read(Controller::level) >= Level::TRANSACTIONS;
+    let has_level = || controller.read(ClusterMetadata::cluster_version) >= ClusterVersion::TRANSACTIONS;
     has_level() || (controller.catch_up().await && has_level())
 }

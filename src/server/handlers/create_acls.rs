@@ -1,8 +1,8 @@
 //! CreateAcls: adds ACLs. Creating an ACL that already exists is not an error.
 
 use super::access::{self, check_name, invalid, too_many};
-use super::alter::{self, Outcome, Refused};
-use crate::machine::access::{Access, Acl, Change, ENTRIES_MAX, Operation, Pattern, Permission, ResourceType};
+use super::alter::{self, Outcome, ApiError};
+use crate::machine::access::{Access, Acl, AccessChange, ENTRIES_MAX, Operation, Pattern, Permission, ResourceType};
 use crate::protocol::messages::create_acls::{AclCreation, AclCreationResult};
 use crate::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use crate::server::call::Call;
@@ -17,19 +17,19 @@ pub async fn handle(call: &Call, request: CreateAclsRequest) -> CreateAclsRespon
     CreateAclsResponse { results: results.collect(), ..Default::default() }
 }
 
-async fn create(call: &Call, creations: &[AclCreation]) -> Result<Vec<Outcome>, Refused> {
+async fn create(call: &Call, creations: &[AclCreation]) -> Result<Vec<Outcome>, ApiError> {
     access::check_for_acls(call, Operation::Alter)?;
     let wanted: Vec<_> = creations.iter().map(|wire| acl(wire).map_err(invalid)).collect();
     let decide = |access: &Access| {
         let new = wanted.iter().flatten().filter(|acl| !access.acls.contains(acl));
-        let changes: Vec<_> = new.cloned().map(Change::AclAdded).collect();
+        let changes: Vec<_> = new.cloned().map(AccessChange::AclAdded).collect();
         if access.acls.count() + changes.len() > ENTRIES_MAX {
             Err(too_many("ACLs", ENTRIES_MAX))
         } else {
             Ok((changes, ()))
         }
     };
-    let made = access::change(call, decide).await;
+    let made = access::commit_access_changes(call, decide).await;
     Ok(wanted.into_iter().map(|acl| acl.and(made.clone())).collect())
 }
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::alter::{self, change_failed, denied, refused};
+use super::alter::{self, change_failed, denied, controller_error};
 use super::create_topics::wait_until_served;
 use crate::ids::{BrokerId, TopicId};
 use crate::machine::access::Operation;
-use crate::machine::controller::topics::MorePartitions;
-use crate::machine::controller::{Controller, PARTITIONS_PER_REQUEST_MAX, Record};
+use crate::machine::controller::topics::NewPartitions;
+use crate::machine::controller::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, Record};
 use crate::protocol::messages::create_partitions::{CreatePartitionsTopic, CreatePartitionsTopicResult};
 use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use crate::server::call::Call;
@@ -28,7 +28,7 @@ pub async fn handle(call: &Call, request: CreatePartitionsRequest) -> CreatePart
         let is_made = !request.validate_only && added <= PARTITIONS_PER_REQUEST_MAX;
         call.charge_mutation(if is_made { added } else { 0 }, QUOTA_FROM).map_err(denied)
     };
-    let (admitted, refusals) = alter::admit(&request.topics, admit);
+    let (admitted, refusals) = alter::partition_by_check(&request.topics, admit);
 
     let outcomes =
         if admitted.is_empty() { Vec::new() } else { add_partitions(call, &admitted, request.validate_only).await };
@@ -59,10 +59,10 @@ async fn add_partitions(
     call: &Call,
     topics: &[CreatePartitionsTopic],
     validate_only: bool,
-) -> Vec<Result<TopicId, alter::Refused>> {
-    let wanted: Vec<MorePartitions> = topics.iter().map(|topic| wanted(call, topic)).collect();
+) -> Vec<Result<TopicId, alter::ApiError>> {
+    let wanted: Vec<NewPartitions> = topics.iter().map(|topic| to_partition_increase(call, topic)).collect();
     let alive = call.context.alive();
-    let decide = |controller: &Controller| {
+    let decide = |controller: &ClusterMetadata| {
         let decided = controller.decide_create_partitions(&wanted, &|broker| alive.contains(&broker));
         let records: Vec<Record> = match validate_only {
             true => Vec::new(),
@@ -71,7 +71,7 @@ async fn add_partitions(
         Ok((records, decided))
     };
     match call.context.controller.change(decide).await {
-        Ok(decided) => decided.into_iter().map(|widened| widened.map(id_of).map_err(refused)).collect(),
+        Ok(decided) => decided.into_iter().map(|widened| widened.map(id_of).map_err(controller_error)).collect(),
         Err(failure) => {
             let why = change_failed(failure);
             topics.iter().map(|_| Err(why.clone())).collect()
@@ -79,10 +79,10 @@ async fn add_partitions(
     }
 }
 
-fn wanted(call: &Call, topic: &CreatePartitionsTopic) -> MorePartitions {
+fn to_partition_increase(call: &Call, topic: &CreatePartitionsTopic) -> NewPartitions {
     let brokers = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect();
     let assignments = topic.assignments.as_ref();
-    MorePartitions {
+    NewPartitions {
         name: topic.name.to_string(),
         count: topic.count,
         assignments: assignments.map(|all| all.iter().map(|assignment| brokers(&assignment.broker_ids)).collect()),

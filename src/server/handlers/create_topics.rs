@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::alter::{self, Outcome, Refused, change_failed, denied, refused};
+use super::alter::{self, Outcome, ApiError, change_failed, denied, controller_error};
 use super::describe_configs;
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use crate::machine::access::{Operation, Quota, ResourceType};
 use crate::machine::controller::names::is_internal;
 use crate::machine::controller::topics::{CreatedTopic, NewTopic, TopicDefaults};
-use crate::machine::controller::{Controller, PARTITIONS_PER_REQUEST_MAX, Record};
+use crate::machine::controller::{ClusterMetadata, PARTITIONS_PER_REQUEST_MAX, Record};
 use crate::machine::topic_config::Values;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicResult};
@@ -31,12 +31,12 @@ const DECIDE_TIME_MIN: Duration = Duration::from_millis(500);
 const QUOTA_FROM: i16 = 6;
 
 /// The outcome for one topic.
-type CreateOutcome = Result<CreatedTopic, Refused>;
+type CreateOutcome = Result<CreatedTopic, ApiError>;
 
 /// Handles one CreateTopics request.
 pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let (admitted, refusals) = alter::admit(&request.topics, |topic| admit(call, topic, request.validate_only));
+    let (admitted, refusals) = alter::partition_by_check(&request.topics, |topic| authorize_and_charge(call, topic, request.validate_only));
     let decided_by = deadline.max(Instant::now() + DECIDE_TIME_MIN);
     let made =
         if admitted.is_empty() { Vec::new() } else { create(call, &admitted, request.validate_only, decided_by).await };
@@ -59,7 +59,7 @@ pub async fn handle(call: &Call, request: CreateTopicsRequest) -> CreateTopicsRe
     CreateTopicsResponse { topics, ..Default::default() }
 }
 
-fn admit(call: &Call, topic: &CreatableTopic, validate_only: bool) -> Outcome {
+fn authorize_and_charge(call: &Call, topic: &CreatableTopic, validate_only: bool) -> Outcome {
     call.check_topic_or_cluster(Operation::Create, &topic.name)
         .map_err(|code| (code, "Authorization failed.".to_owned()))?;
     let partitions = match (topic.assignments.len(), topic.num_partitions) {
@@ -75,7 +75,7 @@ fn admit(call: &Call, topic: &CreatableTopic, validate_only: bool) -> Outcome {
 
 /// Creates the topics, except those that would get too few replicas because the seed brokers are still joining.
 async fn create(call: &Call, topics: &[CreatableTopic], validate_only: bool, deadline: Instant) -> Vec<CreateOutcome> {
-    let wanted: Vec<NewTopic> = topics.iter().map(|topic| wanted(call, topic)).collect();
+    let wanted: Vec<NewTopic> = topics.iter().map(|topic| to_new_topic(call, topic)).collect();
     let Err(why) = await_seeds(call, &wanted, deadline).await else {
         return commit(call, &wanted, validate_only, deadline).await;
     };
@@ -95,7 +95,7 @@ async fn create(call: &Call, topics: &[CreatableTopic], validate_only: bool, dea
 /// Validates all topics against the same committed controller state and commits the valid ones together.
 async fn commit(call: &Call, topics: &[NewTopic], validate_only: bool, deadline: Instant) -> Vec<CreateOutcome> {
     let (configured, alive) = (&call.context.topics, call.context.alive());
-    let decide = |controller: &Controller| {
+    let decide = |controller: &ClusterMetadata| {
         let replication_factor =
             configured.replication_factor.unwrap_or_else(|| default_replication_factor(controller));
         let defaults = TopicDefaults { partitions: configured.partitions, replication_factor };
@@ -120,7 +120,7 @@ async fn commit(call: &Call, topics: &[NewTopic], validate_only: bool, deadline:
                     call.audit_change(format_args!("created: topic {}", topic.name));
                 }
             }
-            decided.into_iter().map(|made| made.map_err(refused)).collect()
+            decided.into_iter().map(|made| made.map_err(controller_error)).collect()
         }
         Err(failure) => {
             let why = change_failed(failure);
@@ -158,7 +158,7 @@ fn warn_of_two_replicas(created: &CreatedTopic) {
     }
 }
 
-fn wanted(call: &Call, topic: &CreatableTopic) -> NewTopic {
+fn to_new_topic(call: &Call, topic: &CreatableTopic) -> NewTopic {
     let assignments = topic.assignments.iter().map(|assignment| {
         let brokers = assignment.broker_ids.iter().map(|broker| BrokerId(*broker)).collect();
         (assignment.partition_index, brokers)

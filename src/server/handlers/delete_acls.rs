@@ -3,42 +3,42 @@
 use std::collections::BTreeSet;
 
 use super::access::{self, CHANGES_MAX, invalid};
-use super::alter::{self, Refused};
-use crate::machine::access::{Access, Acl, AclFilter, Change, Operation, PatternFilter};
+use super::alter::{self, ApiError};
+use crate::machine::access::{Access, Acl, AclFilter, AccessChange, Operation, PatternFilter};
 use crate::protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use crate::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use crate::server::call::Call;
 
 /// The maximum number of filter-to-ACL comparisons per request. All authorization checks are blocked while the filters are evaluated.
-const LOOKS_MAX: usize = 5_000_000;
+const COMPARISONS_MAX: usize = 5_000_000;
 
-type Found = Result<Vec<Acl>, Refused>;
+type FilterMatches = Result<Vec<Acl>, ApiError>;
 
 /// Handles one DeleteAcls request.
 pub async fn handle(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let found = delete(call, &request.filters).await.unwrap_or_else(|why| vec![Err(why); request.filters.len()]);
     let results = found.into_iter().map(|found| {
-        let matching_acls = found.iter().flatten().map(told).collect();
+        let matching_acls = found.iter().flatten().map(to_matching_acl).collect();
         let (error_code, error_message) = alter::into_result(call, found.map(drop));
         DeleteAclsFilterResult { error_code, error_message, matching_acls }
     });
     DeleteAclsResponse { filter_results: results.collect(), ..Default::default() }
 }
 
-async fn delete(call: &Call, filters: &[DeleteAclsFilter]) -> Result<Vec<Found>, Refused> {
+async fn delete(call: &Call, filters: &[DeleteAclsFilter]) -> Result<Vec<FilterMatches>, ApiError> {
     access::check_for_acls(call, Operation::Alter)?;
     let filters: Vec<_> = filters.iter().map(access::filter).collect();
     let is_wide = |it: &&AclFilter| it.principal.is_none() || it.name.is_none() || it.pattern == PatternFilter::Match;
     let wide = filters.iter().flatten().filter(is_wide).count();
     let decide = |access: &Access| {
-        if wide.saturating_mul(access.acls.count()) > LOOKS_MAX {
+        if wide.saturating_mul(access.acls.count()) > COMPARISONS_MAX {
             return Err(invalid("Too many filters lack a principal or a name: send fewer in one request."));
         }
 
         let (mut all, mut listed) = (Vec::new(), 0);
         for filter in &filters {
             let matching = |it: &AclFilter| access.acls.candidates(it).filter(|acl| it.matches(acl)).cloned().collect();
-            let found: Found = filter.as_ref().map(matching).map_err(Clone::clone);
+            let found: FilterMatches = filter.as_ref().map(matching).map_err(Clone::clone);
             listed += found.as_ref().map_or(0, Vec::len);
             if listed > CHANGES_MAX {
                 return Err(invalid(format!(
@@ -49,12 +49,12 @@ async fn delete(call: &Call, filters: &[DeleteAclsFilter]) -> Result<Vec<Found>,
         }
 
         let gone: BTreeSet<Acl> = all.iter().flatten().flatten().cloned().collect();
-        Ok((gone.into_iter().map(Change::AclRemoved).collect(), all))
+        Ok((gone.into_iter().map(AccessChange::AclRemoved).collect(), all))
     };
-    access::change(call, decide).await
+    access::commit_access_changes(call, decide).await
 }
 
-fn told(acl: &Acl) -> DeleteAclsMatchingAcl {
+fn to_matching_acl(acl: &Acl) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl {
         resource_type: acl.resource_type.code(),
         resource_name: acl.name.as_str().into(),

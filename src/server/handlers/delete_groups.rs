@@ -16,7 +16,7 @@ pub async fn handle(call: &Call, request: DeleteGroupsRequest) -> DeleteGroupsRe
             continue;
         }
         let id = name.detached();
-        let asked = group::ask(call, name, true, move |turn, ticket| {
+        let asked = group::call_coordinator(call, name, true, move |turn, ticket| {
             turn.shard.delete(&id, turn.committed, ticket, turn.out);
         });
         let error_code = group::code(asked.await);

@@ -21,7 +21,7 @@ use crate::server::error;
 /// The sentinel offset that means "delete up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
 /// The maximum number of partitions that one request processes concurrently.
-const MOVES_MAX: usize = 64;
+const CONCURRENT_PARTITIONS_MAX: usize = 64;
 
 /// Handles one DeleteRecords request.
 pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -38,7 +38,7 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
             let moved = match allowed {
                 Err(code) => Err(code),
                 Ok(()) if is_internal => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
-                Ok(()) => move_start(call, id, &asked, deadline).await,
+                Ok(()) => advance_log_start(call, id, &asked, deadline).await,
             };
             let (low_watermark, error_code) = match moved {
                 Ok(start) => (start.0, ErrorCode::NONE),
@@ -47,13 +47,13 @@ pub async fn handle(call: &Call, request: DeleteRecordsRequest) -> DeleteRecords
             call.context.metrics.error(call.header.api.key(), error_code.0);
             DeleteRecordsPartitionResult { partition_index: asked.partition_index, low_watermark, error_code }
         });
-        let partitions = moves.buffered(MOVES_MAX).collect().await;
+        let partitions = moves.buffered(CONCURRENT_PARTITIONS_MAX).collect().await;
         topics.push(DeleteRecordsTopicResult { name: topic.name, partitions });
     }
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 
-async fn move_start(
+async fn advance_log_start(
     call: &Call,
     topic: Option<TopicId>,
     asked: &DeleteRecordsPartition,

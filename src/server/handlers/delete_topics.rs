@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use super::alter::{self, Outcome, Refused, change_failed, denied, refused};
+use super::alter::{self, Outcome, ApiError, change_failed, denied, controller_error};
 use crate::ids::TopicId;
 use crate::machine::access::Operation;
-use crate::machine::controller::{Controller, Record, Topic};
+use crate::machine::controller::{ClusterMetadata, Record, Topic};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::delete_topics::DeletableTopicResult;
 use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
@@ -17,7 +17,7 @@ const QUOTA_FROM: i16 = 5;
 
 /// The way a request identifies a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Named {
+enum TopicRef {
     Name(Text),
     Id(TopicId),
     Neither,
@@ -26,25 +26,25 @@ enum Named {
 
 /// Handles one DeleteTopics request.
 pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-    let by_name = request.topic_names.into_iter().map(Named::Name);
+    let by_name = request.topic_names.into_iter().map(TopicRef::Name);
     let by_state = request.topics.into_iter().map(|topic| match (topic.name, topic.topic_id) {
-        (None, TopicId::ZERO) => Named::Neither,
-        (None, id) => Named::Id(id),
-        (Some(name), TopicId::ZERO) => Named::Name(name),
-        (Some(name), id) => Named::Both(name, id),
+        (None, TopicId::ZERO) => TopicRef::Neither,
+        (None, id) => TopicRef::Id(id),
+        (Some(name), TopicId::ZERO) => TopicRef::Name(name),
+        (Some(name), id) => TopicRef::Both(name, id),
     });
-    let mut counts: HashMap<Named, usize> = HashMap::new();
+    let mut counts: HashMap<TopicRef, usize> = HashMap::new();
     let mut order = Vec::new();
     for named in by_name.chain(by_state) {
         let count = counts.entry(named.clone()).or_default();
         *count += 1;
-        if *count == 1 || named == Named::Neither {
+        if *count == 1 || named == TopicRef::Neither {
             order.push(named);
         }
     }
 
-    let (order, refusals) = alter::admit(&order, |named| if counts[named] > 1 { Ok(()) } else { admit(call, named) });
-    let decide = |controller: &Controller| {
+    let (order, refusals) = alter::partition_by_check(&order, |named| if counts[named] > 1 { Ok(()) } else { authorize_and_charge(call, named) });
+    let decide = |controller: &ClusterMetadata| {
         let mut records = Vec::new();
         let resolved = order.iter().filter_map(|named| resolve(controller, named));
         let mut references: HashMap<TopicId, usize> = HashMap::new();
@@ -69,7 +69,7 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
     };
     responses.extend(refusals.into_iter().map(|(named, why)| {
         let name = match named {
-            Named::Id(id) => call.context.controller.topic_name(id).filter(|name| call.sees_topic(name)),
+            TopicRef::Id(id) => call.context.controller.topic_name(id).filter(|name| call.sees_topic(name)),
             _ => None,
         };
         let refused = result(call, &named, Err(why));
@@ -79,17 +79,17 @@ pub async fn handle(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsRe
 }
 
 /// Checks the client's permission and quota for one topic. A malformed topic reference passes this check and is rejected later as an invalid request.
-fn admit(call: &Call, named: &Named) -> Outcome {
+fn authorize_and_charge(call: &Call, named: &TopicRef) -> Outcome {
     let found = call.context.controller.read(|it| resolve(it, named).map(|it| (it.name.clone(), it.partitions.len())));
     let (name, partitions) = match (named, found) {
         (_, Some(found)) => found,
-        (Named::Neither | Named::Both(..), None) => return Ok(()),
+        (TopicRef::Neither | TopicRef::Both(..), None) => return Ok(()),
         // The topic may exist in a newer controller state, so an unknown id must not skip authorization.
-        (Named::Id(_), None) if call.is_restricted() => return Err(denied(ErrorCode::UNKNOWN_TOPIC_ID)),
-        (Named::Id(_), None) => return Ok(()),
-        (Named::Name(name), None) => (name.to_string(), 0),
+        (TopicRef::Id(_), None) if call.is_restricted() => return Err(denied(ErrorCode::UNKNOWN_TOPIC_ID)),
+        (TopicRef::Id(_), None) => return Ok(()),
+        (TopicRef::Name(name), None) => (name.to_string(), 0),
     };
-    let is_hidden = matches!(named, Named::Name(_)) && !call.may_cluster(Operation::Delete) && !call.sees_topic(&name);
+    let is_hidden = matches!(named, TopicRef::Name(_)) && !call.may_cluster(Operation::Delete) && !call.sees_topic(&name);
     match call.check_topic_or_cluster(Operation::Delete, &name) {
         _ if is_hidden => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         Err(_) if partitions == 0 => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
@@ -98,33 +98,33 @@ fn admit(call: &Call, named: &Named) -> Outcome {
     .map_err(denied)
 }
 
-fn resolve<'a>(controller: &'a Controller, named: &Named) -> Option<&'a Topic> {
+fn resolve<'a>(controller: &'a ClusterMetadata, named: &TopicRef) -> Option<&'a Topic> {
     match named {
-        Named::Name(name) => controller.topic(name),
-        Named::Id(id) => controller.topic_by_id(*id),
-        Named::Neither | Named::Both(..) => None,
+        TopicRef::Name(name) => controller.topic(name),
+        TopicRef::Id(id) => controller.topic_by_id(*id),
+        TopicRef::Neither | TopicRef::Both(..) => None,
     }
 }
 
-type Deleted = Result<(Text, TopicId), Refused>;
+type DeleteOutcome = Result<(Text, TopicId), ApiError>;
 
 fn decide_one(
-    controller: &Controller,
-    named: &Named,
+    controller: &ClusterMetadata,
+    named: &TopicRef,
     is_repeated: bool,
     references: &HashMap<TopicId, usize>,
-) -> Result<(Text, TopicId, Record), Refused> {
+) -> Result<(Text, TopicId, Record), ApiError> {
     let invalid = |message: &str| (ErrorCode::INVALID_REQUEST, message.to_owned());
     match named {
-        Named::Neither => return Err(invalid("Neither topic name nor id were specified.")),
-        Named::Both(..) => return Err(invalid("You may not specify both topic name and topic id.")),
-        Named::Name(_) if is_repeated => return Err(invalid("Duplicate topic name.")),
-        Named::Id(_) if is_repeated => return Err(invalid("Duplicate topic id.")),
-        Named::Name(_) | Named::Id(_) => {}
+        TopicRef::Neither => return Err(invalid("Neither topic name nor id were specified.")),
+        TopicRef::Both(..) => return Err(invalid("You may not specify both topic name and topic id.")),
+        TopicRef::Name(_) if is_repeated => return Err(invalid("Duplicate topic name.")),
+        TopicRef::Id(_) if is_repeated => return Err(invalid("Duplicate topic id.")),
+        TopicRef::Name(_) | TopicRef::Id(_) => {}
     }
     let topic = resolve(controller, named).ok_or_else(|| {
         let code = match named {
-            Named::Id(_) => ErrorCode::UNKNOWN_TOPIC_ID,
+            TopicRef::Id(_) => ErrorCode::UNKNOWN_TOPIC_ID,
             _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         };
         (code, code.meaning().to_owned())
@@ -133,11 +133,11 @@ fn decide_one(
     if references[&id] > 1 {
         return Err(invalid("The provided topic name maps to an ID that was already supplied."));
     }
-    let record = controller.decide_delete_topic_id(id).map_err(refused)?;
+    let record = controller.decide_delete_topic_id(id).map_err(controller_error)?;
     Ok((name, id, record))
 }
 
-fn result(call: &Call, named: &Named, outcome: Deleted) -> DeletableTopicResult {
+fn result(call: &Call, named: &TopicRef, outcome: DeleteOutcome) -> DeletableTopicResult {
     match outcome {
         Ok((name, topic_id)) => {
             call.audit_change(format_args!("deleted: topic {name}"));
@@ -146,10 +146,10 @@ fn result(call: &Call, named: &Named, outcome: Deleted) -> DeletableTopicResult 
         Err((error_code, message)) => {
             call.context.metrics.error(call.header.api.key(), error_code.0);
             let (name, topic_id) = match named {
-                Named::Name(name) => (Some(name.clone()), TopicId::ZERO),
-                Named::Id(id) => (None, *id),
-                Named::Neither => (None, TopicId::ZERO),
-                Named::Both(name, id) => (Some(name.clone()), *id),
+                TopicRef::Name(name) => (Some(name.clone()), TopicId::ZERO),
+                TopicRef::Id(id) => (None, *id),
+                TopicRef::Neither => (None, TopicId::ZERO),
+                TopicRef::Both(name, id) => (Some(name.clone()), *id),
             };
             DeletableTopicResult { name, topic_id, error_code, error_message: Some(message.into()) }
         }

@@ -1,7 +1,7 @@
 //! DescribeAcls: lists the ACLs that this broker currently enforces.
 
 use super::access;
-use super::alter::{self, Refused};
+use super::alter::{self, ApiError};
 use crate::machine::access::{Acl, Operation};
 use crate::protocol::messages::delete_acls::DeleteAclsFilter;
 use crate::protocol::messages::describe_acls::{AclDescription, DescribeAclsResource};
@@ -10,7 +10,7 @@ use crate::server::call::Call;
 
 /// Handles one DescribeAcls request.
 pub async fn handle(call: &Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
-    let found = find(call, request);
+    let found = find_matching_acls(call, request);
     let is_same = |a: &Acl, b: &Acl| (a.resource_type, &a.name, a.pattern) == (b.resource_type, &b.name, b.pattern);
     let resources = found.as_deref().unwrap_or_default().chunk_by(is_same).map(resource).collect();
     let (error_code, message) = alter::into_result(call, found.map(drop));
@@ -23,7 +23,7 @@ pub async fn handle(call: &Call, request: DescribeAclsRequest) -> DescribeAclsRe
 }
 
 /// Returns the ACLs that match the request's filter, sorted by resource.
-fn find(call: &Call, request: DescribeAclsRequest) -> Result<Vec<Acl>, Refused> {
+fn find_matching_acls(call: &Call, request: DescribeAclsRequest) -> Result<Vec<Acl>, ApiError> {
     access::check_for_acls(call, Operation::Describe)?;
     let filter = access::filter(&DeleteAclsFilter {
         resource_type_filter: request.resource_type_filter,

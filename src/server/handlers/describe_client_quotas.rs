@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::access::{check_name, invalid};
-use super::alter::{self, Refused};
+use super::alter::{self, ApiError};
 use crate::machine::access::{Entity, EntityType, Operation, Quota, Rate};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_client_quotas::{ComponentData, EntityData, EntryData, ValueData};
@@ -40,11 +40,11 @@ pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> Descri
     let entries = call
         .context
         .controller
-        .read(|controller| controller.access().quotas.0.iter().filter(|(entity, _)| fits(entity)).map(told).collect());
+        .read(|controller| controller.access().quotas.0.iter().filter(|(entity, _)| fits(entity)).map(to_entry_data).collect());
     DescribeClientQuotasResponse { error_message: Some("".into()), entries: Some(entries), ..Default::default() }
 }
 
-fn filter(components: &[ComponentData]) -> Result<Filter, Refused> {
+fn filter(components: &[ComponentData]) -> Result<Filter, ApiError> {
     let mut filter = Filter::new();
     for ComponentData { entity_type, match_type, match_name } in components {
         check_name(entity_type).map_err(invalid)?;
@@ -81,7 +81,7 @@ fn filter(components: &[ComponentData]) -> Result<Filter, Refused> {
     Ok(filter)
 }
 
-fn told((entity, rates): (&Entity, &BTreeMap<Quota, Rate>)) -> EntryData {
+fn to_entry_data((entity, rates): (&Entity, &BTreeMap<Quota, Rate>)) -> EntryData {
     let part = |(kind, name): (&EntityType, &Option<String>)| EntityData {
         entity_type: kind.name().into(),
         entity_name: name.as_deref().map(Into::into),

@@ -15,10 +15,10 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
         CONTROLLERS => {
             let message =
                 "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
-            return refused(call, ErrorCode::MISMATCHED_ENDPOINT_TYPE, message.to_owned());
+            return error_response(call, ErrorCode::MISMATCHED_ENDPOINT_TYPE, message.to_owned());
         }
         other => {
-            return refused(call, ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, format!("Unsupported endpoint type {other}"));
+            return error_response(call, ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, format!("Unsupported endpoint type {other}"));
         }
     }
 
@@ -44,7 +44,7 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
     response
 }
 
-fn refused(call: &Call, code: ErrorCode, message: String) -> DescribeClusterResponse {
+fn error_response(call: &Call, code: ErrorCode, message: String) -> DescribeClusterResponse {
     // The error codes for endpoint types were added in version 1 (KIP-919).
     let error_code = if call.version() == 0 { ErrorCode::INVALID_REQUEST } else { code };
     DescribeClusterResponse { error_code, error_message: Some(message.into()), ..Default::default() }

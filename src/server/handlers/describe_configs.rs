@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::alter::{check_configs, refused};
+use super::alter::{check_configs, controller_error};
 use super::enforce::ENFORCE;
 use super::{compaction, report};
 use crate::ids::BrokerId;
 use crate::machine::access::Operation;
 use crate::machine::controller::configs::DRAIN;
 use crate::machine::controller::names::check_name;
-use crate::machine::topic_config::{self, BrokerValues, ConfigValue, DEFINITIONS, Definition, Kind, Source, Values};
+use crate::machine::topic_config::{self, BrokerValues, ConfigValue, DEFINITIONS, Definition, ConfigType, Source, Values};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::create_topics::CreatableTopicConfigs;
 use crate::protocol::messages::describe_configs::{
@@ -26,14 +26,14 @@ const BROKER: i8 = 4;
 
 /// The optional details that the client requested for each config entry.
 #[derive(Clone, Copy)]
-struct Detail {
+struct IncludeOptions {
     synonyms: bool,
     documentation: bool,
 }
 
 /// Handles one DescribeConfigs request.
 pub async fn handle(call: &Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    let detail = Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
+    let detail = IncludeOptions { synonyms: request.include_synonyms, documentation: request.include_documentation };
     // Describe each resource only once even if it is listed repeatedly, because a result is hundreds of times larger than the resource name.
     let mut seen = HashSet::new();
     let mut resources = request.resources;
@@ -61,9 +61,9 @@ fn is_denied(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
 }
 
-type Described = Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, Option<String>)>;
+type DescribeOutcome = Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, Option<String>)>;
 
-fn result(call: &Call, resource: DescribeConfigsResource, described: Described) -> DescribeConfigsResult {
+fn result(call: &Call, resource: DescribeConfigsResource, described: DescribeOutcome) -> DescribeConfigsResult {
     let (error_code, error_message, mut configs) = match described {
         Ok(configs) => (ErrorCode::NONE, None, configs),
         Err((code, message)) => (code, message, Vec::new()),
@@ -94,8 +94,8 @@ fn result(call: &Call, resource: DescribeConfigsResource, described: Described) 
     }
 }
 
-fn topic(call: &Call, name: &str, detail: Detail) -> Described {
-    check_name(name).map_err(refused).map_err(|(code, message)| (code, Some(message)))?;
+fn topic(call: &Call, name: &str, detail: IncludeOptions) -> DescribeOutcome {
+    check_name(name).map_err(controller_error).map_err(|(code, message)| (code, Some(message)))?;
     let context = &call.context;
     let found = context.controller.read(|controller| {
         let topic = controller.topic(name)?;
@@ -109,7 +109,7 @@ fn topic_entry(
     definition: &'static Definition,
     topic: &Values,
     broker: BrokerValues<'_>,
-    detail: Detail,
+    detail: IncludeOptions,
 ) -> DescribeConfigsResourceResult {
     let found = topic_config::effective(definition, topic, broker);
     let synonyms = topic_config::synonyms(definition, topic, broker);
@@ -127,9 +127,9 @@ fn is_hidden_from_mirroring(definition: &Definition) -> bool {
 fn entry(
     name: &str,
     found: ConfigValue<'_>,
-    kind: Kind,
+    kind: ConfigType,
     synonyms: &[ConfigValue<'_>],
-    detail: Detail,
+    detail: IncludeOptions,
 ) -> DescribeConfigsResourceResult {
     let listed = if detail.synonyms { synonyms } else { &[] };
     let listed = listed.iter().map(|synonym| DescribeConfigsSynonym {
@@ -150,7 +150,7 @@ fn entry(
 }
 
 /// Returns this broker's configs, or the cluster-wide defaults if the resource name is empty.
-fn broker(call: &Call, resource: &DescribeConfigsResource, detail: Detail) -> Described {
+fn broker(call: &Call, resource: &DescribeConfigsResource, detail: IncludeOptions) -> DescribeOutcome {
     let (context, name) = (&call.context, &*resource.resource_name);
     let me = context.broker.0;
     let invalid = |message: String| (ErrorCode::INVALID_REQUEST, Some(message));
@@ -163,7 +163,7 @@ fn broker(call: &Call, resource: &DescribeConfigsResource, detail: Detail) -> De
                 Some(entry(name, found, definition.kind, &[found], detail))
             });
             let on = ConfigValue { name: ENFORCE, value: "true", source: Source::DynamicDefaultBroker };
-            set.chain(controller.access().is_enforced.then(|| entry(ENFORCE, on, Kind::Boolean, &[on], detail)))
+            set.chain(controller.access().is_enforced.then(|| entry(ENFORCE, on, ConfigType::Boolean, &[on], detail)))
                 .collect()
         }));
     }
@@ -182,10 +182,10 @@ fn broker(call: &Call, resource: &DescribeConfigsResource, detail: Detail) -> De
     let mut entries: Vec<_> = context.broker_configs.iter().map(|config| fixed_entry(config, detail)).collect();
     entries.extend(context.throttle.values().iter().map(|(name, value)| {
         let found = ConfigValue { name, value, source: Source::DynamicBroker };
-        entry(name, found, Kind::Long, &[found], detail)
+        entry(name, found, ConfigType::Long, &[found], detail)
     }));
     context.controller.read(|controller| {
-        if let Some(unsaid) = entries.iter_mut().find(|entry| is_unsaid_replication(entry)) {
+        if let Some(unsaid) = entries.iter_mut().find(|entry| is_unset_replication_factor(entry)) {
             let value: Text = default_replication_factor(controller).to_string().into();
             unsaid.synonyms.iter_mut().for_each(|synonym| synonym.value = Some(value.clone()));
             unsaid.value = Some(value);
@@ -200,17 +200,17 @@ fn broker(call: &Call, resource: &DescribeConfigsResource, detail: Detail) -> De
     Ok(entries)
 }
 
-fn is_unsaid_replication(entry: &DescribeConfigsResourceResult) -> bool {
+fn is_unset_replication_factor(entry: &DescribeConfigsResourceResult) -> bool {
     *entry.name == *DEFAULT_REPLICATION && entry.value.as_deref() == Some("")
 }
 
 /// Returns the entry for the config that drains a broker's replicas.
-fn drain_entry(context: &Context, broker: BrokerId, detail: Detail) -> DescribeConfigsResourceResult {
+fn drain_entry(context: &Context, broker: BrokerId, detail: IncludeOptions) -> DescribeConfigsResourceResult {
     let value = context.controller.read(|controller| controller.broker_configs(broker).get(DRAIN).cloned());
     let default = ConfigValue { name: DRAIN, value: "false", source: Source::Default };
     let set = value.as_deref().map(|value| ConfigValue { name: DRAIN, value, source: Source::DynamicBroker });
     let synonyms: Vec<ConfigValue<'_>> = set.into_iter().chain([default]).collect();
-    let mut entry = entry(DRAIN, synonyms[0], Kind::Boolean, &synonyms, detail);
+    let mut entry = entry(DRAIN, synonyms[0], ConfigType::Boolean, &synonyms, detail);
     let doc = "Whether this broker's replicas are reassigned to other brokers and no new replicas are placed on it.";
     entry.documentation = detail.documentation.then(|| doc.into());
     entry
@@ -220,7 +220,7 @@ fn drain_entry(context: &Context, broker: BrokerId, detail: Detail) -> DescribeC
 fn default_entry(
     definition: &'static Definition,
     broker: BrokerValues<'_>,
-    detail: Detail,
+    detail: IncludeOptions,
 ) -> Option<DescribeConfigsResourceResult> {
     let name = definition.broker_name?;
     let nothing = Values::new();
@@ -237,7 +237,7 @@ fn default_entry(
 }
 
 /// Returns the entry for a static broker config, whose value comes from the configuration file or is hard-coded.
-fn fixed_entry(config: &BrokerConfig, detail: Detail) -> DescribeConfigsResourceResult {
+fn fixed_entry(config: &BrokerConfig, detail: IncludeOptions) -> DescribeConfigsResourceResult {
     let source = if config.is_set { Source::StaticBroker } else { Source::Default };
     let found = ConfigValue { name: config.name, value: &config.value, source };
     let mut entry = entry(config.name, found, config.kind, &[found], detail);

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::group;
 use crate::machine::access::{Operation, ResourceType};
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::machine::groups::shard::GroupShard;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_groups::DescribedGroup;
@@ -36,18 +36,18 @@ async fn describe(call: &Call, id: &Text) -> DescribedGroup {
         return DescribedGroup { error_code, group_id: id.clone(), ..Default::default() };
     }
     let group_id = id.detached();
-    let asked = group::ask(call, id, false, move |turn, ticket| {
+    let asked = group::call_coordinator(call, id, false, move |turn, ticket| {
         let described = turn.shard.describe(&group_id);
-        turn.out.answer(ticket, Answer::Described(described));
+        turn.out.respond(ticket, GroupResponse::Described(described));
     });
     match asked.await {
-        Ok(Answer::Described(Some(described))) => described,
-        Ok(Answer::Described(None)) if call.version() >= MISSING_GROUPS_FROM => DescribedGroup {
+        Ok(GroupResponse::Described(Some(described))) => described,
+        Ok(GroupResponse::Described(None)) if call.version() >= MISSING_GROUPS_FROM => DescribedGroup {
             error_code: ErrorCode::GROUP_ID_NOT_FOUND,
             error_message: Some(format!("There is no group {id}.").into()),
             ..GroupShard::dead(id)
         },
-        Ok(Answer::Described(None)) => GroupShard::dead(id),
+        Ok(GroupResponse::Described(None)) => GroupShard::dead(id),
         Ok(other) => panic!("unexpected coordinator response to DescribeGroups: {other:?}"),
         Err(error_code) => DescribedGroup { error_code, group_id: id.clone(), ..Default::default() },
     }

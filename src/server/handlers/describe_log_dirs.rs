@@ -27,7 +27,7 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
     }
 
     let context = &call.context;
-    let Chosen { names, held } = request.topics.map_or_else(|| all(context), |topics| named(context, topics));
+    let SelectedPartitions { names, held } = request.topics.map_or_else(|| all(context), |topics| named(context, topics));
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for (id, held) in held {
         let (HostedPartition::Online(replica), Some(name)) = (held, names.get(&id.topic)) else { continue };
@@ -63,24 +63,24 @@ pub async fn handle(call: &Call, request: DescribeLogDirsRequest) -> DescribeLog
 }
 
 /// The partitions to describe, sorted by id, and the names of their topics.
-struct Chosen {
+struct SelectedPartitions {
     names: BTreeMap<TopicId, Text>,
     held: Vec<(PartitionId, HostedPartition)>,
 }
 
-fn all(context: &Context) -> Chosen {
+fn all(context: &Context) -> SelectedPartitions {
     let names = context
         .controller
         .read(|controller| controller.topics().map(|topic| (topic.id, topic.name.as_str().into())).collect());
-    Chosen { names, held: context.replicas.all() }
+    SelectedPartitions { names, held: context.replicas.all() }
 }
 
-fn named(context: &Context, topics: Vec<DescribableLogDirTopic>) -> Chosen {
+fn named(context: &Context, topics: Vec<DescribableLogDirTopic>) -> SelectedPartitions {
     let (mut names, mut ids) = (BTreeMap::new(), BTreeSet::new());
     for asked in topics {
         let Some(topic) = context.controller.topic_id(&asked.topic) else { continue };
         ids.extend(asked.partitions.iter().map(|index| PartitionId { topic, partition: PartitionIndex(*index) }));
         names.insert(topic, asked.topic);
     }
-    Chosen { names, held: ids.into_iter().filter_map(|id| Some((id, context.replicas.held(id)?))).collect() }
+    SelectedPartitions { names, held: ids.into_iter().filter_map(|id| Some((id, context.replicas.held(id)?))).collect() }
 }

@@ -23,7 +23,7 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
         partition_indexes.retain(|index| seen.insert((name.clone(), *index)));
         let allowed = call.check_topic(Operation::Read, &name);
         let partitions = partition_indexes.into_iter().map(|partition_index| {
-            match allowed.and_then(|()| led(call, &name, partition_index)) {
+            match allowed.and_then(|()| leader_replica(call, &name, partition_index)) {
                 Ok(replica) => {
                     PartitionResponse { partition_index, active_producers: producers(&replica), ..Default::default() }
                 }
@@ -46,7 +46,7 @@ fn failed(topic: &str, code: ErrorCode) -> PartitionResponse {
 }
 
 /// Returns the replica of a partition if this broker is its leader.
-pub(super) fn led(call: &Call, topic: &str, index: i32) -> Result<Arc<Replica>, ErrorCode> {
+pub(super) fn leader_replica(call: &Call, topic: &str, index: i32) -> Result<Arc<Replica>, ErrorCode> {
     let id = call.context.controller.partition(topic, index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let replica = call.context.replicas.get(id).filter(|replica| replica.term().is_some());
     replica.ok_or_else(|| error::missing_partition(&call.context, id))

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 
-use crate::controller::leadership::{Elected, elect_elsewhere, elect_preferred};
+use crate::controller::leadership::{ElectionOutcome, elect_elsewhere, elect_preferred};
 use crate::ids::{BrokerId, PartitionId, PartitionIndex};
 use crate::machine::access::Operation;
 use crate::protocol::error_code::ErrorCode;
@@ -20,7 +20,7 @@ const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
 /// The election state of one requested partition. `id` is `None` if the partition does not exist.
-struct Asked {
+struct PartitionElection {
     index: i32,
     id: Option<PartitionId>,
     outcome: ErrorCode,
@@ -29,7 +29,7 @@ struct Asked {
 /// Handles one ElectLeaders request.
 pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
     if let Err(code) = call.check_cluster(Operation::Alter) {
-        return refused(call, request, code);
+        return error_response(call, request, code);
     }
     let election_type = request.election_type;
     if !matches!(election_type, PREFERRED | UNCLEAN) {
@@ -39,10 +39,10 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
 
     let context = &call.context;
     let is_all = request.topic_partitions.is_none();
-    let mut topics: Vec<(Text, Vec<Asked>)> = match request.topic_partitions {
+    let mut topics: Vec<(Text, Vec<PartitionElection>)> = match request.topic_partitions {
         None => every_partition(context),
         Some(topics) => {
-            let asked = |name: &Text, index: i32| Asked {
+            let asked = |name: &Text, index: i32| PartitionElection {
                 index,
                 id: context.controller.read(|controller| controller.find_partition(name, index).ok()),
                 outcome: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -66,28 +66,28 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
     for (topic, mut partitions) in topics {
         // For a request for all partitions, Kafka omits the partitions that need no election but still lists their topics.
         partitions.retain(|asked| !is_all || asked.outcome != ErrorCode::ELECTION_NOT_NEEDED);
-        let partition_result = partitions.into_iter().map(|asked| told(call, &asked)).collect();
+        let partition_result = partitions.into_iter().map(|asked| to_partition_result(call, &asked)).collect();
         results.push(ReplicaElectionResult { topic, partition_result });
     }
     ElectLeadersResponse { replica_election_results: results, ..Default::default() }
 }
 
-fn refused(call: &Call, request: ElectLeadersRequest, code: ErrorCode) -> ElectLeadersResponse {
+fn error_response(call: &Call, request: ElectLeadersRequest, code: ErrorCode) -> ElectLeadersResponse {
     let results = request.topic_partitions.into_iter().flatten().map(|topic| {
         let partitions =
-            topic.partitions.iter().map(|index| told(call, &Asked { index: *index, id: None, outcome: code }));
+            topic.partitions.iter().map(|index| to_partition_result(call, &PartitionElection { index: *index, id: None, outcome: code }));
         ReplicaElectionResult { partition_result: partitions.collect(), topic: topic.topic }
     });
     let error_code = if call.version() > 0 { code } else { ErrorCode::NONE };
     ElectLeadersResponse { error_code, replica_election_results: results.collect(), ..Default::default() }
 }
 
-fn every_partition(context: &Context) -> Vec<(Text, Vec<Asked>)> {
+fn every_partition(context: &Context) -> Vec<(Text, Vec<PartitionElection>)> {
     context.controller.read(|controller| {
         let topics = controller.topics().map(|topic| {
             let partition = |(index, _): (i32, _)| {
                 let id = PartitionId { topic: topic.id, partition: PartitionIndex(index) };
-                Asked { index, id: Some(id), outcome: ErrorCode::NONE }
+                PartitionElection { index, id: Some(id), outcome: ErrorCode::NONE }
             };
             (topic.name.as_str().into(), (0..).zip(&topic.partitions).map(partition).collect())
         });
@@ -113,8 +113,8 @@ fn known_outcome(context: &Context, id: PartitionId, election_type: i8) -> Error
 }
 
 /// Asks all current leaders concurrently to transfer leadership to the preferred replicas.
-async fn elect(context: &Context, all: impl Iterator<Item = &mut Asked>) {
-    let mut by_leader: BTreeMap<BrokerId, Vec<(&mut Asked, PartitionId)>> = BTreeMap::new();
+async fn elect(context: &Context, all: impl Iterator<Item = &mut PartitionElection>) {
+    let mut by_leader: BTreeMap<BrokerId, Vec<(&mut PartitionElection, PartitionId)>> = BTreeMap::new();
     for asked in all.filter(|asked| asked.outcome == ErrorCode::NONE) {
         let leader = asked.id.and_then(|id| Some((context.leader(id)?.0, id)));
         match leader {
@@ -125,27 +125,27 @@ async fn elect(context: &Context, all: impl Iterator<Item = &mut Asked>) {
 
     let electing = by_leader.into_iter().map(|(leader, mut asked)| async move {
         let ids: Vec<PartitionId> = asked.iter().map(|(_, id)| *id).collect();
-        let outcomes = ask(context, leader, &ids).await;
+        let outcomes = request_leadership_transfer(context, leader, &ids).await;
         for ((asked, _), elected) in asked.iter_mut().zip(outcomes) {
             asked.outcome = match elected {
-                Elected::Done => ErrorCode::NONE,
-                Elected::NotNeeded => ErrorCode::ELECTION_NOT_NEEDED,
+                ElectionOutcome::Done => ErrorCode::NONE,
+                ElectionOutcome::NotNeeded => ErrorCode::ELECTION_NOT_NEEDED,
                 // The contacted broker is no longer the leader. If the client retries, the request goes to the new leader.
-                Elected::NotLeader | Elected::Unavailable => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
+                ElectionOutcome::NotLeader | ElectionOutcome::Unavailable => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
             };
         }
     });
     join_all(electing).await;
 }
 
-async fn ask(context: &Context, leader: BrokerId, ids: &[PartitionId]) -> Vec<Elected> {
+async fn request_leadership_transfer(context: &Context, leader: BrokerId, ids: &[PartitionId]) -> Vec<ElectionOutcome> {
     if leader == context.broker {
         return elect_preferred(&context.node, &context.controller, &context.replicas, ids).await;
     }
     elect_elsewhere(&context.node, leader, ids).await
 }
 
-fn told(call: &Call, asked: &Asked) -> PartitionResult {
+fn to_partition_result(call: &Call, asked: &PartitionElection) -> PartitionResult {
     let error_code = asked.outcome;
     if error_code.is_error() {
         call.context.metrics.error(call.header.api.key(), error_code.0);

@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use crate::ids::ProducerIdentity;
 use crate::machine::access::Operation;
-use crate::machine::transactions::{Answer, Request};
+use crate::machine::transactions::{TxnResponse, Request};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::frame::decode_request;
 use crate::protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use crate::server::call::Call;
 use crate::server::error;
-use crate::server::reply::{ConnectionError, Slot};
+use crate::server::reply::{ConnectionError, ReplySlot};
 
 /// The first version that supports `PRODUCER_FENCED`.
 const FENCED_FROM: i16 = 2;
@@ -21,7 +21,7 @@ const V2_FROM: i16 = 5;
 ///
 /// # Errors
 /// Fails if the request body is malformed.
-pub async fn handle(call: &Call, body: Bytes) -> Result<Slot, ConnectionError> {
+pub async fn handle(call: &Call, body: Bytes) -> Result<ReplySlot, ConnectionError> {
     let request = decode_request::<EndTxnRequest>(body, call.version())?;
     let end = Request::End {
         producer: ProducerIdentity::new(request.producer_id, request.producer_epoch),
@@ -31,14 +31,14 @@ pub async fn handle(call: &Call, body: Bytes) -> Result<Slot, ConnectionError> {
     };
     let failed = |error_code| call.respond(EndTxnResponse { error_code, ..Default::default() });
     if let Err(code) = call.check_transaction(Operation::Write, &request.transactional_id) {
-        return Ok(Slot::Ready(failed(code)));
+        return Ok(ReplySlot::Ready(failed(code)));
     }
-    Ok(Slot::Ready(match call.context.transactions.ask(&request.transactional_id, end).await {
-        Ok(Answer::Producer(next)) => {
+    Ok(ReplySlot::Ready(match call.context.transactions.call(&request.transactional_id, end).await {
+        Ok(TxnResponse::Producer(next)) => {
             call.respond(EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() })
         }
         // The request came from a stale connection, so close it. If the client is still waiting, it retries on a new connection.
-        Ok(Answer::OldConnection) => failed(ErrorCode::NOT_COORDINATOR).last(),
+        Ok(TxnResponse::OldConnection) => failed(ErrorCode::NOT_COORDINATOR).last(),
         Ok(other) => panic!("unexpected coordinator response to EndTxn: {other:?}"),
         Err(code) => failed(error::fenced(code, call.version() >= FENCED_FROM)),
     }))

@@ -2,7 +2,7 @@
 
 use super::access::{self, invalid};
 use super::alter::{Outcome, denied};
-use crate::machine::access::{Access, CLUSTER_NAME, Change, Client, Operation, ResourceType};
+use crate::machine::access::{Access, CLUSTER_NAME, AccessChange, Client, Operation, ResourceType};
 use crate::protocol::error_code::ErrorCode;
 use crate::security::ADMIN;
 use crate::server::call::Call;
@@ -20,10 +20,10 @@ pub(super) async fn set(call: &Call, value: &str, validate_only: bool) -> Outcom
                        Alter on the cluster. To get a super user, add a SASL listener and set security.admin_password.";
             return Err((ErrorCode::POLICY_VIOLATION, why.to_owned()));
         }
-        let changes = (!validate_only && access.is_enforced != is_on).then_some(Change::Enforced(is_on));
+        let changes = (!validate_only && access.is_enforced != is_on).then_some(AccessChange::Enforced(is_on));
         Ok((changes.into_iter().collect(), ()))
     };
-    access::change(call, decide).await
+    access::commit_access_changes(call, decide).await
 }
 
 /// Returns whether ACLs could still be changed once they are enforced, either by this client or by a password user connecting from this client's address.

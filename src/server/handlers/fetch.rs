@@ -12,9 +12,9 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::fetch_session::{Answer, CLOSE_EPOCH, FetchPosition, Key, SessionRequest, TopicKey};
+use super::fetch_session::{PartitionFetchResult, CLOSE_EPOCH, FetchPosition, PartitionKey, SessionRequest, TopicKey};
 use crate::ids::{BrokerId, Offset, PartitionId, PartitionIndex, Term, TopicId};
-use crate::log::{Aborted, Fetched, pooled};
+use crate::log::{AbortedTxn, FetchedBatches, pooled};
 use crate::machine::access::{Operation, Quota};
 use crate::machine::controller::names::NAME_BYTES_MAX;
 use crate::protocol::error_code::ErrorCode;
@@ -25,12 +25,12 @@ use crate::protocol::messages::fetch::{
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::value::Records;
 use crate::replica::watermarks::{ReadyList, Watermarks};
-use crate::replica::{MendPatience, ReadFailure, ReadLimit, Replica};
+use crate::replica::{RepairWait, ReadFailure, ReadLimit, Replica};
 use crate::server::brokers::BrokerEndpoint;
 use crate::server::call::Call;
 use crate::server::error;
 use crate::server::memory::MemoryPermit;
-use crate::server::reply::{ConnectionError, Reply, Slot};
+use crate::server::reply::{ConnectionError, Reply, ReplySlot};
 
 /// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
@@ -39,7 +39,7 @@ const LEADER_FROM: i16 = 16;
 /// The last version that does not support `KAFKA_STORAGE_ERROR`.
 const NO_STORAGE_ERROR_UPTO: i16 = 5;
 /// The maximum fetch wait in a secured cluster. Permissions are checked before the wait, so this bounds how long a fetch can outlive a revoked ACL.
-const GUARDED_WAIT_MS_MAX: u64 = 30_000;
+const SECURED_WAIT_MS_MAX: u64 = 30_000;
 
 /// Handles one Fetch request. The read starts once all earlier replies on the connection have been written.
 ///
@@ -50,21 +50,21 @@ pub async fn handle(
     body: Bytes,
     memory: &mut MemoryPermit,
     closed: watch::Receiver<bool>,
-) -> Result<Slot, ConnectionError> {
+) -> Result<ReplySlot, ConnectionError> {
     let request = decode_request::<FetchRequest>(body, call.version())?;
     let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    call.context.request_memory.grow_for_answers(memory, partitions).await?;
+    call.context.request_memory.grow_for_responses(memory, partitions).await?;
     let call = call.clone();
-    Ok(Slot::later(answer(call, request, closed)))
+    Ok(ReplySlot::later(execute_fetch(call, request, closed)))
 }
 
-async fn answer(mut call: Call, request: FetchRequest, closed: watch::Receiver<bool>) -> Reply {
+async fn execute_fetch(mut call: Call, request: FetchRequest, closed: watch::Receiver<bool>) -> Reply {
     let now = Instant::now();
     let mut max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
     if call.is_enforced || call.context.security.is_configured {
         // Read the enforcement flag again, because this request may have been queued behind others.
         call.is_enforced = call.context.controller.read(|controller| controller.access().is_enforced);
-        max_wait = max_wait.min(GUARDED_WAIT_MS_MAX);
+        max_wait = max_wait.min(SECURED_WAIT_MS_MAX);
     }
 
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
@@ -77,7 +77,7 @@ async fn answer(mut call: Call, request: FetchRequest, closed: watch::Receiver<b
     let read_committed = request.isolation_level > 0;
 
     let context = Arc::clone(&call.context);
-    let (ticket, wanted) = match context.sessions.begin(ask(&call, request), now) {
+    let (ticket, wanted) = match context.sessions.begin(to_session_request(&call, request), now) {
         Ok(begun) => begun,
         Err(error_code) => {
             context.metrics.error(call.header.api.key(), error_code.0);
@@ -85,20 +85,20 @@ async fn answer(mut call: Call, request: FetchRequest, closed: watch::Receiver<b
         }
     };
 
-    let (parts, bytes, patience) = (resolve(&call, wanted, as_replica), 0, MendPatience::default());
+    let (parts, bytes, patience) = (resolve(&call, wanted, as_replica), 0, RepairWait::default());
     let mut fetch = Fetch { parts, call, read_committed, is_throttled, max_bytes, min_bytes, bytes, patience };
     fetch.run(now + Duration::from_millis(max_wait), closed).await;
     context.metrics.fetched(u64::try_from(fetch.bytes).expect("a length fits in a u64"));
     let Fetch { call, parts, bytes, .. } = fetch;
     call.charge(Quota::FetchedBytes, bytes);
 
-    let finished = context.sessions.finish(ticket, into_answers(parts), Instant::now());
+    let finished = context.sessions.finish(ticket, into_results(parts), Instant::now());
     for answer in finished.answers.iter().filter(|answer| answer.data.error_code.is_error()) {
         context.metrics.error(call.header.api.key(), answer.data.error_code.0);
     }
     let mut response =
         FetchResponse { error_code: finished.error, session_id: finished.session_id, ..Default::default() };
-    list(&call, finished.answers, &mut response);
+    add_results(&call, finished.answers, &mut response);
     call.respond(response)
 }
 
@@ -113,7 +113,7 @@ fn bytes_max(call: &Call) -> usize {
     call.context.limits.fetch_bytes.min(by_quota.unwrap_or(usize::MAX))
 }
 
-fn ask(call: &Call, request: FetchRequest) -> SessionRequest {
+fn to_session_request(call: &Call, request: FetchRequest) -> SessionRequest {
     let uses_ids = call.version() >= IDS_FROM;
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let mut wanted = Vec::with_capacity(count);
@@ -126,23 +126,23 @@ fn ask(call: &Call, request: FetchRequest) -> SessionRequest {
                 current_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
             };
-            (Key { topic: key.clone(), partition: partition.partition }, want)
+            (PartitionKey { topic: key.clone(), partition: partition.partition }, want)
         }));
     }
 
     // Do not use a session if a topic name is too long to be valid, because the session would keep that name in memory.
-    let is_long = |(key, _): &(Key, _)| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
+    let is_long = |(key, _): &(PartitionKey, _)| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
     let session_epoch = if wanted.iter().any(is_long) { CLOSE_EPOCH } else { request.session_epoch };
     let mut forgotten = Vec::new();
     for topic in request.forgotten_topics_data {
         let key = if uses_ids { TopicKey::Id(topic.topic_id) } else { TopicKey::Name(topic.topic) };
-        forgotten.extend(topic.partitions.iter().map(|partition| Key { topic: key.clone(), partition: *partition }));
+        forgotten.extend(topic.partitions.iter().map(|partition| PartitionKey { topic: key.clone(), partition: *partition }));
     }
     SessionRequest { session_id: request.session_id, session_epoch, uses_ids, wanted, forgotten }
 }
 
 /// Whether a requested partition can be read on this broker.
-enum Location {
+enum PartitionLocation {
     /// The topic or partition does not exist, or the client may not read it. This does not end the wait for the other partitions.
     Unknown,
     /// The partition exists, but this broker cannot serve it now.
@@ -153,9 +153,9 @@ enum Location {
 
 /// One partition of a fetch request, with the data read from it so far.
 struct PartitionRead {
-    key: Key,
+    key: PartitionKey,
     want: FetchPosition,
-    place: Location,
+    place: PartitionLocation,
     bytes: usize,
     data: PartitionData,
 }
@@ -173,7 +173,7 @@ fn empty(partition: i32, error_code: ErrorCode) -> PartitionData {
 /// Authorizes and locates each requested partition. If the client claims to be a replica, `as_replica` is the result of its `ClusterAction` check. As in Kafka, a replica needs no other permission.
 fn resolve(
     call: &Call,
-    wanted: Vec<(Key, FetchPosition)>,
+    wanted: Vec<(PartitionKey, FetchPosition)>,
     as_replica: Option<Result<(), ErrorCode>>,
 ) -> Vec<PartitionRead> {
     // The partitions of a topic are usually adjacent, so cache the last topic's authorization and lookup.
@@ -183,7 +183,7 @@ fn resolve(
         let topic = match &last {
             Some((topic, id)) if *topic == key.topic => *id,
             _ => {
-                let id = find(call, &key.topic, as_replica);
+                let id = authorize_topic(call, &key.topic, as_replica);
                 last = Some((key.topic.clone(), id));
                 id
             }
@@ -191,8 +191,8 @@ fn resolve(
         let (place, error_code) = locate(call, &key, topic);
         let mut data = empty(key.partition, error_code);
         match (&place, topic) {
-            (Location::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
-            (Location::Unserved, Ok(topic)) => {
+            (PartitionLocation::Unknown, _) => data.aborted_transactions = Some(Vec::new()),
+            (PartitionLocation::Unserved, Ok(topic)) => {
                 let id = PartitionId { topic, partition: PartitionIndex(key.partition) };
                 let (leader_id, leader_epoch) = call.context.leader_hint(id);
                 data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
@@ -204,7 +204,7 @@ fn resolve(
     parts
 }
 
-fn find(call: &Call, topic: &TopicKey, as_replica: Option<Result<(), ErrorCode>>) -> Result<TopicId, ErrorCode> {
+fn authorize_topic(call: &Call, topic: &TopicKey, as_replica: Option<Result<(), ErrorCode>>) -> Result<TopicId, ErrorCode> {
     match (as_replica, topic) {
         (Some(allowed), _) => allowed.map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?,
         (None, TopicKey::Name(name)) => call.check_topic(Operation::Read, name)?,
@@ -216,23 +216,23 @@ fn find(call: &Call, topic: &TopicKey, as_replica: Option<Result<(), ErrorCode>>
     }
 }
 
-fn locate(call: &Call, key: &Key, topic: Result<TopicId, ErrorCode>) -> (Location, ErrorCode) {
+fn locate(call: &Call, key: &PartitionKey, topic: Result<TopicId, ErrorCode>) -> (PartitionLocation, ErrorCode) {
     let topic = match topic {
         Ok(topic) => topic,
-        Err(code) => return (Location::Unknown, code),
+        Err(code) => return (PartitionLocation::Unknown, code),
     };
     let id = PartitionId { topic, partition: PartitionIndex(key.partition) };
     if let Some(replica) = call.context.replicas.get(id) {
         let marks = replica.watermarks();
-        return (Location::Here(replica, marks), ErrorCode::NONE);
+        return (PartitionLocation::Here(replica, marks), ErrorCode::NONE);
     }
     if !call.context.controller.has_partition(id) {
         let is_unknown_id = matches!(key.topic, TopicKey::Id(_))
             && !call.context.controller.read(|controller| controller.topic_by_id(topic).is_some());
         let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        return (Location::Unknown, if is_unknown_id { ErrorCode::UNKNOWN_TOPIC_ID } else { unknown });
+        return (PartitionLocation::Unknown, if is_unknown_id { ErrorCode::UNKNOWN_TOPIC_ID } else { unknown });
     }
-    (Location::Unserved, error::missing_partition(&call.context, id))
+    (PartitionLocation::Unserved, error::missing_partition(&call.context, id))
 }
 
 struct Fetch {
@@ -246,7 +246,7 @@ struct Fetch {
     /// The number of record bytes read across all partitions.
     bytes: usize,
     /// The time budget for waiting on repairs of corrupt ranges, shared by all partitions of the request.
-    patience: MendPatience,
+    patience: RepairWait,
 }
 
 impl Fetch {
@@ -255,7 +255,7 @@ impl Fetch {
         for index in 0..self.parts.len() {
             self.read(index).await;
         }
-        if self.is_enough() || deadline <= Instant::now() {
+        if self.can_respond() || deadline <= Instant::now() {
             return;
         }
 
@@ -267,7 +267,7 @@ impl Fetch {
             for index in std::mem::take(&mut moved) {
                 self.read(index).await;
             }
-            if self.is_enough() {
+            if self.can_respond() {
                 return;
             }
             tokio::select! {
@@ -283,7 +283,7 @@ impl Fetch {
     fn subscribe(&self, list: &Arc<ReadyList>) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, part) in self.parts.iter().enumerate() {
-            if let Location::Here(replica, seen) = &part.place {
+            if let PartitionLocation::Here(replica, seen) = &part.place {
                 let marks = replica.subscribe(list, index);
                 if (marks.high_watermark, marks.log_start, marks.term)
                     != (seen.high_watermark, seen.log_start, seen.term)
@@ -296,26 +296,26 @@ impl Fetch {
     }
 
     /// Returns whether the response can be sent without waiting any longer.
-    fn is_enough(&self) -> bool {
+    fn can_respond(&self) -> bool {
         if self.bytes >= self.min_bytes || self.is_throttled {
             return true;
         }
         let can_wait =
             |part: &PartitionRead| part.data.error_code == ErrorCode::NONE && part.data.diverging_epoch.epoch < 0;
-        let is_waiting = |part: &PartitionRead| !matches!(part.place, Location::Unknown);
+        let is_waiting = |part: &PartitionRead| !matches!(part.place, PartitionLocation::Unknown);
         !self.parts.iter().any(is_waiting) || !self.parts.iter().filter(|part| is_waiting(part)).all(can_wait)
     }
 
     /// Reads the partition at `index` from its fetch offset, replacing the result of any earlier read.
     async fn read(&mut self, index: usize) {
         let part = &mut self.parts[index];
-        let Location::Here(replica, seen) = &mut part.place else { return };
+        let PartitionLocation::Here(replica, seen) = &mut part.place else { return };
         self.bytes -= std::mem::take(&mut part.bytes);
 
         let is_copied = self.call.session.listener.config.protocol.has_tls();
         if is_copied {
             // Check the copy limit on every read, because many waiting fetches can wake at the same time.
-            self.max_bytes = self.max_bytes.min(pooled::answer_bytes_max());
+            self.max_bytes = self.max_bytes.min(pooled::response_bytes_max());
             self.min_bytes = self.min_bytes.min(self.max_bytes);
         }
         let left = if self.is_throttled { 0 } else { self.max_bytes.saturating_sub(self.bytes) };
@@ -326,7 +326,7 @@ impl Fetch {
         *seen = replica.watermarks();
         let marks = *seen;
         let (offset, mut aborted) = (Offset(part.want.offset), Vec::new());
-        let read = match check(replica, marks, &part.want) {
+        let read = match validate_position(replica, marks, &part.want) {
             Ok(None) => {
                 let read = if self.read_committed {
                     let read = replica.read_committed(marks, offset, limit, &mut self.patience).await;
@@ -340,9 +340,9 @@ impl Fetch {
                     replica.read(marks, offset, limit, &mut self.patience).await
                 };
                 read.map(|fetched| (fetched, EpochEndOffset::default()))
-                    .map_err(|failure| failed(&self.call, replica, &failure))
+                    .map_err(|failure| read_error_code(&self.call, replica, &failure))
             }
-            Ok(Some(diverging)) => Ok((Fetched::default(), diverging)),
+            Ok(Some(diverging)) => Ok((FetchedBatches::default(), diverging)),
             Err(code) => Err(code),
         };
 
@@ -356,7 +356,7 @@ impl Fetch {
                     last_stable_offset: marks.last_stable().0,
                     log_start_offset: marks.log_start.0,
                     diverging_epoch,
-                    aborted_transactions: self.read_committed.then(|| aborted.into_iter().map(told).collect()),
+                    aborted_transactions: self.read_committed.then(|| aborted.into_iter().map(to_aborted_transaction).collect()),
                     records: Some(Records::from(fetched.slices)),
                     ..Default::default()
                 }
@@ -375,12 +375,12 @@ impl Fetch {
     }
 }
 
-fn told(aborted: Aborted) -> AbortedTransaction {
+fn to_aborted_transaction(aborted: AbortedTxn) -> AbortedTransaction {
     AbortedTransaction { producer_id: aborted.producer.0, first_offset: aborted.first.0 }
 }
 
 /// Validates the client's epochs and fetch offset (KIP-320). Returns the diverging epoch and its end offset if the client's log diverges from this one.
-fn check(replica: &Replica, marks: Watermarks, want: &FetchPosition) -> Result<Option<EpochEndOffset>, ErrorCode> {
+fn validate_position(replica: &Replica, marks: Watermarks, want: &FetchPosition) -> Result<Option<EpochEndOffset>, ErrorCode> {
     error::leader_epoch(marks.term, want.current_epoch)?;
     if want.last_fetched_epoch >= 0 {
         let epoch = u64::try_from(want.last_fetched_epoch).expect("not negative");
@@ -403,7 +403,7 @@ fn check(replica: &Replica, marks: Watermarks, want: &FetchPosition) -> Result<O
 }
 
 /// Returns the error code for a failed read. Logs the failure unless the offset was out of range or the replica has stopped.
-fn failed(call: &Call, replica: &Replica, failure: &ReadFailure) -> ErrorCode {
+fn read_error_code(call: &Call, replica: &Replica, failure: &ReadFailure) -> ErrorCode {
     let code = error::replica_read(failure);
     if !matches!(code, ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::NOT_LEADER_OR_FOLLOWER) {
         tracing::warn!(partition = %replica.id(), peer = %call.peer, error = %failure, "a fetch failed");
@@ -412,23 +412,23 @@ fn failed(call: &Call, replica: &Replica, failure: &ReadFailure) -> ErrorCode {
 }
 
 /// Returns the partition results in response order, with unknown partitions last.
-fn into_answers(parts: Vec<PartitionRead>) -> Vec<Answer> {
+fn into_results(parts: Vec<PartitionRead>) -> Vec<PartitionFetchResult> {
     let mut answers = Vec::with_capacity(parts.len());
     let mut nowhere = Vec::new();
     for PartitionRead { key, want, place, data, .. } in parts {
-        let list = if matches!(place, Location::Unknown) { &mut nowhere } else { &mut answers };
-        list.push(Answer { key, want, data });
+        let list = if matches!(place, PartitionLocation::Unknown) { &mut nowhere } else { &mut answers };
+        list.push(PartitionFetchResult { key, want, data });
     }
     answers.append(&mut nowhere);
     answers
 }
 
 /// Adds the partition results to the response, grouped by topic, along with the endpoints of any leaders that they refer to.
-fn list(call: &Call, answers: Vec<Answer>, response: &mut FetchResponse) {
+fn add_results(call: &Call, answers: Vec<PartitionFetchResult>, response: &mut FetchResponse) {
     let version = call.version();
     let mut last: Option<TopicKey> = None;
     let mut leaders = BTreeSet::new();
-    for Answer { key, mut data, .. } in answers {
+    for PartitionFetchResult { key, mut data, .. } in answers {
         let moved = matches!(data.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH);
         if version < LEADER_FROM || !moved {
             data.current_leader = LeaderIdAndEpoch::default();

@@ -34,7 +34,7 @@ const OPEN_EPOCH: i32 = 0;
 /// The epoch of a request that closes a session or does not use one.
 pub(super) const CLOSE_EPOCH: i32 = -1;
 /// The sentinel for a watermark that has not been sent to the client yet.
-const UNTOLD: i64 = -1;
+const NOT_SENT: i64 = -1;
 
 /// A topic in a fetch request, identified by name up to version 12 and by id from version 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -47,7 +47,7 @@ pub enum TopicKey {
 
 /// A topic partition in a fetch request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Key {
+pub struct PartitionKey {
     /// The topic.
     pub topic: TopicKey,
     /// The partition index, as sent by the client.
@@ -77,16 +77,16 @@ pub struct SessionRequest {
     /// Whether topics are identified by id.
     pub uses_ids: bool,
     /// The partitions listed in the request, in order.
-    pub wanted: Vec<(Key, FetchPosition)>,
+    pub wanted: Vec<(PartitionKey, FetchPosition)>,
     /// The partitions to remove from the session.
-    pub forgotten: Vec<Key>,
+    pub forgotten: Vec<PartitionKey>,
 }
 
 /// The fetch result for one partition.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct PartitionFetchResult {
     /// The partition.
-    pub key: Key,
+    pub key: PartitionKey,
     /// The fetch parameters that the client requested.
     pub want: FetchPosition,
     /// The partition's response data.
@@ -95,29 +95,29 @@ pub struct Answer {
 
 /// The session fields and partition results of a fetch response.
 #[derive(Clone, Debug)]
-pub struct Finished {
+pub struct SessionResponse {
     /// The top-level error.
     pub error: ErrorCode,
     /// The session id, or 0 for no session.
     pub session_id: i32,
     /// The partition results to send to the client, in order.
-    pub answers: Vec<Answer>,
+    pub answers: Vec<PartitionFetchResult>,
 }
 
 /// A fetch request that is in progress between [`Sessions::begin`] and [`Sessions::finish`].
 #[derive(Debug)]
-pub struct PendingFetch(Kind);
+pub struct PendingFetch(FetchKind);
 
 #[derive(Debug)]
-enum Kind {
+enum FetchKind {
     Sessionless,
     Open { uses_ids: bool },
-    Incremental { id: i32, epoch: i32, session: Arc<Mutex<Session>> },
+    Incremental { id: i32, epoch: i32, session: Arc<Mutex<FetchSession>> },
 }
 
 /// The broker's fetch sessions.
 #[derive(Debug)]
-pub struct Sessions {
+pub struct FetchSessionCache {
     cache: Mutex<Cache, order::Sessions>,
 }
 
@@ -125,14 +125,14 @@ pub struct Sessions {
 struct Cache {
     slots: usize,
     random: StdRng,
-    sessions: BTreeMap<i32, Slot>,
+    sessions: BTreeMap<i32, CacheEntry>,
     /// The total number of partitions across all sessions.
     partitions: usize,
 }
 
 #[derive(Debug)]
-struct Slot {
-    session: Arc<Mutex<Session>>,
+struct CacheEntry {
+    session: Arc<Mutex<FetchSession>>,
     created: Instant,
     last_used: Instant,
     partitions: usize,
@@ -140,28 +140,28 @@ struct Slot {
 
 /// One session's partitions, in the order in which they are read.
 #[derive(Debug)]
-struct Session {
+struct FetchSession {
     /// The epoch that the next request must have.
     epoch: i32,
     uses_ids: bool,
-    places: HashMap<Key, u64>,
-    in_order: BTreeMap<u64, Cached>,
+    places: HashMap<PartitionKey, u64>,
+    in_order: BTreeMap<u64, CachedPartition>,
     next_place: u64,
 }
 
 #[derive(Debug)]
-struct Cached {
-    key: Key,
+struct CachedPartition {
+    key: PartitionKey,
     want: FetchPosition,
     told_high_watermark: i64,
     told_log_start: i64,
 }
 
-fn after(epoch: i32) -> i32 {
+fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
-impl Sessions {
+impl FetchSessionCache {
     /// Creates a cache for up to `slots` sessions. `seed` seeds the generator for session ids.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
@@ -183,59 +183,59 @@ impl Sessions {
         &self,
         ask: SessionRequest,
         now: Instant,
-    ) -> Result<(PendingFetch, Vec<(Key, FetchPosition)>), ErrorCode> {
+    ) -> Result<(PendingFetch, Vec<(PartitionKey, FetchPosition)>), ErrorCode> {
         if ask.session_epoch == OPEN_EPOCH || ask.session_epoch == CLOSE_EPOCH {
             if ask.session_id != NO_SESSION {
                 self.cache.lock().remove(ask.session_id);
             }
             let kind = match ask.session_epoch {
-                CLOSE_EPOCH => Kind::Sessionless,
-                _ => Kind::Open { uses_ids: ask.uses_ids },
+                CLOSE_EPOCH => FetchKind::Sessionless,
+                _ => FetchKind::Open { uses_ids: ask.uses_ids },
             };
             return Ok((PendingFetch(kind), without_duplicates(ask.wanted)));
         }
 
-        let found = self.cache.lock().take_turn(ask, now)?;
+        let found = self.cache.lock().advance_session(ask, now)?;
         match found {
-            Turn::Closed(wanted) => Ok((PendingFetch(Kind::Sessionless), without_duplicates(wanted))),
-            Turn::Next { id, epoch, session } => {
+            SessionUpdate::Closed(wanted) => Ok((PendingFetch(FetchKind::Sessionless), without_duplicates(wanted))),
+            SessionUpdate::Next { id, epoch, session } => {
                 let wanted = session.lock().wanted();
-                Ok((PendingFetch(Kind::Incremental { id, epoch, session }), wanted))
+                Ok((PendingFetch(FetchKind::Incremental { id, epoch, session }), wanted))
             }
         }
     }
 
     /// Finishes a fetch request. Creates the session if the request asked for one, and omits unchanged partitions from an incremental response.
     #[must_use]
-    pub fn finish(&self, ticket: PendingFetch, answers: Vec<Answer>, now: Instant) -> Finished {
-        let done = |session_id, answers| Finished { error: ErrorCode::NONE, session_id, answers };
+    pub fn finish(&self, ticket: PendingFetch, answers: Vec<PartitionFetchResult>, now: Instant) -> SessionResponse {
+        let done = |session_id, answers| SessionResponse { error: ErrorCode::NONE, session_id, answers };
         match ticket.0 {
-            Kind::Sessionless => done(NO_SESSION, answers),
-            Kind::Open { uses_ids } => done(self.cache.lock().open(uses_ids, &answers, now), answers),
-            Kind::Incremental { id, epoch, session } => {
+            FetchKind::Sessionless => done(NO_SESSION, answers),
+            FetchKind::Open { uses_ids } => done(self.cache.lock().open(uses_ids, &answers, now), answers),
+            FetchKind::Incremental { id, epoch, session } => {
                 let mut session = session.lock();
                 if session.epoch != epoch {
                     let error = ErrorCode::INVALID_FETCH_SESSION_EPOCH;
-                    return Finished { error, session_id: id, answers: Vec::new() };
+                    return SessionResponse { error, session_id: id, answers: Vec::new() };
                 }
-                done(id, answers.into_iter().filter(|answer| session.must_tell(answer)).collect())
+                done(id, answers.into_iter().filter(|answer| session.must_respond(answer)).collect())
             }
         }
     }
 }
 
-enum Turn {
+enum SessionUpdate {
     /// The session was closed because it has no partitions left.
-    Closed(Vec<(Key, FetchPosition)>),
+    Closed(Vec<(PartitionKey, FetchPosition)>),
     Next {
         id: i32,
         epoch: i32,
-        session: Arc<Mutex<Session>>,
+        session: Arc<Mutex<FetchSession>>,
     },
 }
 
 impl Cache {
-    fn take_turn(&mut self, ask: SessionRequest, now: Instant) -> Result<Turn, ErrorCode> {
+    fn advance_session(&mut self, ask: SessionRequest, now: Instant) -> Result<SessionUpdate, ErrorCode> {
         let id = ask.session_id;
         let slot = self.sessions.get_mut(&id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let shared = Arc::clone(&slot.session);
@@ -250,7 +250,7 @@ impl Cache {
         session.update(&ask.wanted, &ask.forgotten);
         if session.places.is_empty() {
             self.remove(id);
-            return Ok(Turn::Closed(ask.wanted));
+            return Ok(SessionUpdate::Closed(ask.wanted));
         }
         slot.last_used = now;
         self.partitions = self.partitions - slot.partitions + session.places.len();
@@ -261,10 +261,10 @@ impl Cache {
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
 
-        session.epoch = after(session.epoch);
+        session.epoch = next_epoch(session.epoch);
         let epoch = session.epoch;
         drop(session);
-        Ok(Turn::Next { id, epoch, session: shared })
+        Ok(SessionUpdate::Next { id, epoch, session: shared })
     }
 
     fn remove(&mut self, id: i32) {
@@ -274,7 +274,7 @@ impl Cache {
     }
 
     /// Creates a session and returns its id, or 0 if the cache is full.
-    fn open(&mut self, uses_ids: bool, answers: &[Answer], now: Instant) -> i32 {
+    fn open(&mut self, uses_ids: bool, answers: &[PartitionFetchResult], now: Instant) -> i32 {
         if self.partitions + answers.len() > PARTITIONS_MAX {
             return NO_SESSION;
         }
@@ -282,9 +282,9 @@ impl Cache {
             return NO_SESSION;
         }
 
-        let mut session = Session::new(uses_ids);
+        let mut session = FetchSession::new(uses_ids);
         for answer in answers {
-            let Answer { key, want, data } = answer;
+            let PartitionFetchResult { key, want, data } = answer;
             session.insert(key.clone(), *want, data.high_watermark, data.log_start_offset);
         }
         let id = loop {
@@ -295,7 +295,7 @@ impl Cache {
         };
         let session = Arc::new(Mutex::new(session));
         self.partitions += answers.len();
-        self.sessions.insert(id, Slot { session, created: now, last_used: now, partitions: answers.len() });
+        self.sessions.insert(id, CacheEntry { session, created: now, last_used: now, partitions: answers.len() });
         id
     }
 
@@ -304,7 +304,7 @@ impl Cache {
         let stale = self.sessions.iter().min_by_key(|(id, slot)| (slot.last_used, **id));
         let stale = stale.filter(|(_, slot)| now.duration_since(slot.last_used) > EVICTION_AGE);
         let victim = stale.map(|(id, _)| *id).or_else(|| {
-            let settled = |slot: &Slot| slot.last_used.duration_since(slot.created) > EVICTION_AGE;
+            let settled = |slot: &CacheEntry| slot.last_used.duration_since(slot.created) > EVICTION_AGE;
             let candidates = self.sessions.iter().filter(|(_, slot)| settled(slot));
             let smallest = candidates.min_by_key(|(id, slot)| (slot.partitions, **id))?;
             (smallest.1.partitions < partitions).then_some(*smallest.0)
@@ -316,14 +316,14 @@ impl Cache {
     }
 }
 
-impl Session {
+impl FetchSession {
     fn new(uses_ids: bool) -> Self {
-        let epoch = after(OPEN_EPOCH);
+        let epoch = next_epoch(OPEN_EPOCH);
         Self { epoch, uses_ids, places: HashMap::new(), in_order: BTreeMap::new(), next_place: 0 }
     }
 
     /// Appends a partition to the session. Copies the topic name, so that the session does not keep the request frame in memory.
-    fn insert(&mut self, mut key: Key, want: FetchPosition, told_high_watermark: i64, told_log_start: i64) {
+    fn insert(&mut self, mut key: PartitionKey, want: FetchPosition, told_high_watermark: i64, told_log_start: i64) {
         if let TopicKey::Name(name) = &mut key.topic {
             // The partitions of a topic are adjacent, so they can share one copy of the topic name.
             *name = match self.in_order.last_key_value().map(|(_, last)| &last.key.topic) {
@@ -331,20 +331,20 @@ impl Session {
                 _ => name.detached(),
             };
         }
-        self.append(Cached { key, want, told_high_watermark, told_log_start });
+        self.append(CachedPartition { key, want, told_high_watermark, told_log_start });
     }
 
-    fn append(&mut self, cached: Cached) {
+    fn append(&mut self, cached: CachedPartition) {
         self.places.insert(cached.key.clone(), self.next_place);
         self.in_order.insert(self.next_place, cached);
         self.next_place += 1;
     }
 
-    fn update(&mut self, wanted: &[(Key, FetchPosition)], forgotten: &[Key]) {
+    fn update(&mut self, wanted: &[(PartitionKey, FetchPosition)], forgotten: &[PartitionKey]) {
         for (key, want) in wanted {
             match self.find(key) {
                 Some(cached) => cached.want = *want,
-                None => self.insert(key.clone(), *want, UNTOLD, UNTOLD),
+                None => self.insert(key.clone(), *want, NOT_SENT, NOT_SENT),
             }
         }
         for key in forgotten {
@@ -354,16 +354,16 @@ impl Session {
         }
     }
 
-    fn find(&mut self, key: &Key) -> Option<&mut Cached> {
+    fn find(&mut self, key: &PartitionKey) -> Option<&mut CachedPartition> {
         self.in_order.get_mut(self.places.get(key)?)
     }
 
-    fn wanted(&self) -> Vec<(Key, FetchPosition)> {
+    fn wanted(&self) -> Vec<(PartitionKey, FetchPosition)> {
         self.in_order.values().map(|cached| (cached.key.clone(), cached.want)).collect()
     }
 
     /// Returns whether the partition must be included in the incremental response, and records the watermarks sent to the client. A partition that returned records moves to the end of the session, so that it cannot starve the others when the response size limit is reached.
-    fn must_tell(&mut self, answer: &Answer) -> bool {
+    fn must_respond(&mut self, answer: &PartitionFetchResult) -> bool {
         let data = &answer.data;
         let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
         let diverges = data.diverging_epoch.epoch >= 0;
@@ -374,7 +374,7 @@ impl Session {
         cached.told_log_start = data.log_start_offset;
         if data.error_code.is_error() {
             // Reset the cached high watermark, so that the partition is sent again once the error clears.
-            cached.told_high_watermark = UNTOLD;
+            cached.told_high_watermark = NOT_SENT;
         }
         if has_records {
             let place = self.places.remove(&answer.key);
@@ -386,12 +386,12 @@ impl Session {
 }
 
 /// Removes duplicate partitions. Each partition keeps its first position in the list and its last fetch parameters.
-fn without_duplicates(mut wanted: Vec<(Key, FetchPosition)>) -> Vec<(Key, FetchPosition)> {
+fn without_duplicates(mut wanted: Vec<(PartitionKey, FetchPosition)>) -> Vec<(PartitionKey, FetchPosition)> {
     let mut seen = HashSet::with_capacity(wanted.len());
     if wanted.len() < 2 || wanted.iter().all(|(key, _)| seen.insert(key)) {
         return wanted;
     }
-    let last: HashMap<Key, FetchPosition> = wanted.iter().cloned().collect();
+    let last: HashMap<PartitionKey, FetchPosition> = wanted.iter().cloned().collect();
     let mut placed = HashSet::with_capacity(last.len());
     wanted.retain(|(key, _)| placed.insert(key.clone()));
     for (key, want) in &mut wanted {

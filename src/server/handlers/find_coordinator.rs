@@ -19,8 +19,8 @@ use crate::server::call::Call;
 const BATCHED_FROM: i16 = 4;
 const NO_NODE: i32 = -1;
 /// How long a request waits for a coordinator to be elected. An election normally takes less time. Waiting costs nothing for librdkafka, which retries after 1 s whether it gets an error or no response.
-const ELECTED_WITHIN: Duration = Duration::from_millis(700);
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);
+const ELECTION_WAIT_MAX: Duration = Duration::from_millis(700);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const NO_TRANSACTIONS: &str = "This cluster does not support transactions before `ottla cluster upgrade` is run.";
@@ -49,7 +49,7 @@ pub async fn handle(call: &Call, request: FindCoordinatorRequest) -> FindCoordin
     let mut coordinators = keys.into_iter().zip(checked).map(|(key, checked)| match (checked, topic) {
         (Err(code), _) if is_batched => failed(key, code, ""),
         (Err(code), _) => failed(key, code, &denied(code).1),
-        (Ok(()), Ok(topic)) => found(call, topic, key, no_message),
+        (Ok(()), Ok(topic)) => coordinator_result(call, topic, key, no_message),
         (Ok(()), Err((code, message))) => failed(key, code, message),
     });
     if is_batched {
@@ -73,13 +73,13 @@ async fn topic_of(call: &Call, key_type: i8) -> Result<&'static str, (ErrorCode,
 
 /// Waits up to [`ELECTED_WITHIN`] until the coordinator partition of each key has a leader.
 async fn wait_for_leaders(call: &Call, topic: &str, keys: &[Text]) {
-    let until = Instant::now() + ELECTED_WITHIN;
+    let until = Instant::now() + ELECTION_WAIT_MAX;
     for key in keys {
         while leader_of(call, topic, key).is_none() {
             if Instant::now() >= until {
                 return;
             }
-            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -89,7 +89,7 @@ fn leader_of(call: &Call, topic: &str, key: &Text) -> Option<BrokerEndpoint> {
     call.context.leader(id).and_then(|(leader, _)| call.session.endpoint(&call.context, leader))
 }
 
-fn found(call: &Call, topic: &str, key: Text, message: &'static str) -> Coordinator {
+fn coordinator_result(call: &Call, topic: &str, key: Text, message: &'static str) -> Coordinator {
     let Some(leader) = leader_of(call, topic, &key) else {
         return failed(key, ErrorCode::COORDINATOR_NOT_AVAILABLE, "The coordinator has no leader.");
     };

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use rand::Rng;
 use uuid::Uuid;
 
-use crate::coordinator::GroupTurn;
+use crate::coordinator::GroupRound;
 use crate::ids::{BASE64_URL, PartitionId, TopicId};
 use crate::machine::access::Operation;
 use crate::machine::controller::names::OFFSETS_TOPIC;
-use crate::machine::groups::{Answer, Ticket};
+use crate::machine::groups::{GroupResponse, Ticket};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::server::call::Call;
@@ -19,9 +19,9 @@ pub(super) const NAME_BYTES_MAX: usize = 255;
 
 /// A per-request cache that maps topic ids to names, so that each id is looked up only once.
 #[derive(Default)]
-pub(super) struct Names(HashMap<TopicId, Option<Text>>);
+pub(super) struct TopicNameCache(HashMap<TopicId, Option<Text>>);
 
-impl Names {
+impl TopicNameCache {
     /// Returns the topic's name, if the topic exists.
     pub(super) fn of(&mut self, call: &Call, id: TopicId) -> Option<Text> {
         self.0.entry(id).or_insert_with(|| call.context.controller.topic_name(id)).clone()
@@ -37,50 +37,50 @@ pub(super) async fn knows_topics(call: &Call, is_known: impl Fn() -> bool) -> bo
 ///
 /// # Errors
 /// Fails if this broker is not the group's coordinator or the coordinator cannot commit.
-pub(super) async fn ask(
+pub(super) async fn call_coordinator(
     call: &Call,
     group: &str,
     alone: bool,
-    work: impl FnOnce(&mut GroupTurn<'_>, Ticket) + Send + 'static,
-) -> Result<Answer, ErrorCode> {
+    work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
+) -> Result<GroupResponse, ErrorCode> {
     let id = call
         .context
         .controller
         .read(|controller| controller.coordinator_of(OFFSETS_TOPIC, group))
         .ok_or(ErrorCode::NOT_COORDINATOR)?;
-    ask_partition(call, id, alone, work).await
+    call_partition_coordinator(call, id, alone, work).await
 }
 
 /// Runs [`ask`] for a request that only group members send. Requires `Read` permission on the group and a non-empty group id.
 ///
 /// # Errors
 /// Returns the errors of [`ask`], an authorization error, or [`ErrorCode::INVALID_GROUP_ID`].
-pub(super) async fn ask_as_member(
+pub(super) async fn call_coordinator_as_member(
     call: &Call,
     group: &str,
-    work: impl FnOnce(&mut GroupTurn<'_>, Ticket) + Send + 'static,
-) -> Result<Answer, ErrorCode> {
+    work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
+) -> Result<GroupResponse, ErrorCode> {
     call.check_group(Operation::Read, group)?;
-    if group.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { ask(call, group, false, work).await }
+    if group.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { call_coordinator(call, group, false, work).await }
 }
 
 /// Runs `work` like [`ask`], on the coordinator of the offsets partition `id`.
 ///
 /// # Errors
 /// Fails if this broker is not the partition's coordinator or the coordinator cannot commit.
-pub(super) async fn ask_partition(
+pub(super) async fn call_partition_coordinator(
     call: &Call,
     id: PartitionId,
     alone: bool,
-    work: impl FnOnce(&mut GroupTurn<'_>, Ticket) + Send + 'static,
-) -> Result<Answer, ErrorCode> {
-    Ok(call.context.coordinators.ask(id, alone, Box::new(work)).await?)
+    work: impl FnOnce(&mut GroupRound<'_>, Ticket) + Send + 'static,
+) -> Result<GroupResponse, ErrorCode> {
+    Ok(call.context.coordinators.call(id, alone, Box::new(work)).await?)
 }
 
 /// Extracts the error code from a coordinator response that consists only of an error code.
-pub(super) fn code(asked: Result<Answer, ErrorCode>) -> ErrorCode {
+pub(super) fn code(asked: Result<GroupResponse, ErrorCode>) -> ErrorCode {
     match asked {
-        Ok(Answer::Code(code)) | Err(code) => code,
+        Ok(GroupResponse::Code(code)) | Err(code) => code,
         Ok(other) => panic!("expected an error code from the coordinator, got {other:?}"),
     }
 }

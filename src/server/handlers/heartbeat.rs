@@ -14,7 +14,7 @@ pub async fn handle(call: &Call, request: HeartbeatRequest) -> HeartbeatResponse
         instance_id: request.group_instance_id.as_ref().map(Text::detached),
         generation: request.generation_id,
     };
-    let asked = group::ask_as_member(call, &request.group_id, move |turn, ticket| {
+    let asked = group::call_coordinator_as_member(call, &request.group_id, move |turn, ticket| {
         turn.shard.heartbeat(turn.now, &id, ticket, &member, turn.out);
     });
     HeartbeatResponse { error_code: group::code(asked.await), ..Default::default() }

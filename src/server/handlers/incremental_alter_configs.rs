@@ -1,12 +1,12 @@
 //! IncrementalAlterConfigs: sets, deletes, appends to or subtracts from single entries of a configuration (KIP-339).
 
 use super::alter::{self, BROKER, Outcome};
-use super::compaction::{COMPACT, request_cleaning};
+use super::compaction::{COMPACT, request_compaction};
 use super::enforce::{self, ENFORCE};
 use crate::ids::BrokerId;
 use crate::machine::access::Operation;
-use crate::machine::controller::Controller;
-use crate::machine::controller::configs::{Change, GIVEN_UP};
+use crate::machine::controller::ClusterMetadata;
+use crate::machine::controller::configs::{ConfigOp, DECLARE_LOST};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
@@ -24,7 +24,7 @@ const SUBTRACT: i8 = 3;
 pub async fn handle(call: &Call, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
     let name = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let alter = |resource| change(call, resource, request.validate_only);
-    let altered = alter::each(call, request.resources, name, alter).await;
+    let altered = alter::alter_each(call, request.resources, name, alter).await;
     let response = |((resource_type, resource_name), (error_code, error_message))| AlterConfigsResourceResponse {
         error_code,
         error_message,
@@ -40,10 +40,10 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     alter::check_names(&names, nulls.map(|config| &*config.name))?;
     let (resource_type, name) = (resource.resource_type, &*resource.resource_name);
 
-    if resource_type == BROKER && names.contains(&GIVEN_UP) {
+    if resource_type == BROKER && names.contains(&DECLARE_LOST) {
         alter::check_configs(call, Operation::AlterConfigs, resource_type, name)?;
         alter::check_configs(call, Operation::Alter, resource_type, name)?;
-        return give_up(call, &resource, validate_only).await;
+        return declare_broker_lost(call, &resource, validate_only).await;
     }
 
     alter::check_resource(call, resource_type, name, &names)?;
@@ -59,7 +59,7 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     if resource_type != BROKER && names.contains(&COMPACT) {
         return match &resource.configs[..] {
             [one] if one.config_operation == SET && one.value.as_deref() == Some("now") => {
-                request_cleaning(&call.context, name, validate_only)
+                request_compaction(&call.context, name, validate_only)
             }
             _ => Err((ErrorCode::INVALID_REQUEST, format!("{COMPACT} must be set to now, without any other config."))),
         };
@@ -69,9 +69,9 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
     let is_rate =
         |config: &&AlterableConfig| resource_type == BROKER && !name.is_empty() && rate(&config.name).is_some();
     let (rates, others): (Vec<_>, Vec<_>) = resource.configs.iter().partition(is_rate);
-    let rates = rates.into_iter().map(bound).collect::<Result<Vec<_>, _>>()?;
+    let rates = rates.into_iter().map(parse_throttle_rate).collect::<Result<Vec<_>, _>>()?;
     let changes = others.into_iter().map(operation).collect::<Result<Vec<_>, _>>()?;
-    let decide = |controller: &Controller, resource| controller.decide_alter_configs(resource, &changes);
+    let decide = |controller: &ClusterMetadata, resource| controller.decide_alter_configs(resource, &changes);
     alter::change(call, (resource_type, name), validate_only, decide).await?;
     if !rates.is_empty() && !validate_only {
         let holds = call.context.throttle.change(&rates);
@@ -81,7 +81,7 @@ async fn change(call: &Call, resource: AlterConfigsResource, validate_only: bool
 }
 
 /// Parses a change to a replication throttle rate. Returns the config name and the new rate, or `None` as the rate to remove the throttle.
-fn bound(config: &AlterableConfig) -> Result<(&'static str, Option<u64>), alter::Refused> {
+fn parse_throttle_rate(config: &AlterableConfig) -> Result<(&'static str, Option<u64>), alter::ApiError> {
     let name = rate(&config.name).expect("the caller passes only throttle configs");
     let invalid = |what: String| Err((ErrorCode::INVALID_REQUEST, what));
     match (config.config_operation, config.value.as_deref().map(|value| (value, value.trim().parse::<i64>()))) {
@@ -95,19 +95,19 @@ fn bound(config: &AlterableConfig) -> Result<(&'static str, Option<u64>), alter:
 }
 
 /// Declares a broker permanently lost, which discards all records that only that broker had. This happens only at an operator's request.
-async fn give_up(call: &Call, resource: &AlterConfigsResource, validate_only: bool) -> Outcome {
+async fn declare_broker_lost(call: &Call, resource: &AlterConfigsResource, validate_only: bool) -> Outcome {
     let is_meant = |config: &AlterableConfig| config.config_operation == SET && config.value.as_deref() == Some("true");
     let broker = match (&resource.configs[..], resource.resource_name.parse()) {
         ([config], Ok(id)) if is_meant(config) => BrokerId(id),
         _ => {
-            let why = format!("{GIVEN_UP} must be set to true on one broker, without any other config.");
+            let why = format!("{DECLARE_LOST} must be set to true on one broker, without any other config.");
             return Err((ErrorCode::INVALID_REQUEST, why));
         }
     };
 
     let is_alive = call.context.is_alive(broker);
     let changed = call.context.controller.change(|controller| {
-        let records = controller.decide_give_up(broker, is_alive).map_err(alter::refused)?;
+        let records = controller.decide_declare_lost(broker, is_alive).map_err(alter::controller_error)?;
         Ok((if validate_only { Vec::new() } else { records }, ()))
     });
     changed.await.map_err(alter::change_failed)?;
@@ -121,13 +121,13 @@ async fn give_up(call: &Call, resource: &AlterConfigsResource, validate_only: bo
     Ok(())
 }
 
-fn operation(config: &AlterableConfig) -> Result<(String, Change), alter::Refused> {
+fn operation(config: &AlterableConfig) -> Result<(String, ConfigOp), alter::ApiError> {
     let value = config.value.as_deref().map(str::to_owned);
     let change = match config.config_operation {
-        SET => Change::Set(value),
-        DELETE => Change::Delete,
-        APPEND => Change::Append(value),
-        SUBTRACT => Change::Subtract(value),
+        SET => ConfigOp::Set(value),
+        DELETE => ConfigOp::Delete,
+        APPEND => ConfigOp::Append(value),
+        SUBTRACT => ConfigOp::Subtract(value),
         other => return Err((ErrorCode::INVALID_REQUEST, format!("Unknown operations type {other}"))),
     };
     Ok((config.name.to_string(), change))

@@ -3,7 +3,7 @@
 use super::coordinator_topics::has_transactions;
 use crate::ids::ProducerIdentity;
 use crate::machine::access::Operation;
-use crate::machine::transactions::{Answer, Request};
+use crate::machine::transactions::{TxnResponse, Request};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::protocol::value::Text;
@@ -58,8 +58,8 @@ async fn transactional(call: &Call, id: &Text, request: &InitProducerIdRequest) 
     }
     let expected = (request.producer_id != NO_PRODUCER_ID)
         .then_some(ProducerIdentity::new(request.producer_id, request.producer_epoch));
-    match call.context.transactions.ask(id, Request::Init { timeout_ms, expected }).await? {
-        Answer::Producer(producer) => Ok(producer),
+    match call.context.transactions.call(id, Request::Init { timeout_ms, expected }).await? {
+        TxnResponse::Producer(producer) => Ok(producer),
         other => panic!("unexpected coordinator response to InitProducerId: {other:?}"),
     }
 }

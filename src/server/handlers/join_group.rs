@@ -2,7 +2,7 @@
 
 use super::group;
 use crate::machine::access::Operation;
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::machine::groups::classic::JoinRequest;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -24,12 +24,12 @@ const PROTOCOLS_MAX: usize = 100;
 pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryPermit) -> JoinGroupResponse {
     let version = call.version();
     if let Err(code) = call.check_group(Operation::Read, &request.group_id) {
-        return refused(version, Text::default(), code);
+        return error_response(version, Text::default(), code);
     }
     let too_long = request.group_instance_id.as_ref().is_some_and(|id| id.len() > group::NAME_BYTES_MAX);
     if too_long || request.protocols.len() > PROTOCOLS_MAX {
         let error_code = if too_long { ErrorCode::INVALID_REQUEST } else { ErrorCode::INCONSISTENT_GROUP_PROTOCOL };
-        return refused(version, request.member_id, error_code);
+        return error_response(version, request.member_id, error_code);
     }
 
     let client_id = Text::from(group::truncate_name(call.header.client_id.as_deref().unwrap_or_default()));
@@ -52,7 +52,7 @@ pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryP
     // The response can take minutes, so free the frame now. Hold its memory permit until the coordinator has processed the copied data.
     drop(request);
     let held = std::mem::take(memory);
-    let asked = group::ask(call, &group_id, false, move |turn, ticket| {
+    let asked = group::call_coordinator(call, &group_id, false, move |turn, ticket| {
         let join = JoinRequest {
             ticket,
             member_id,
@@ -73,9 +73,9 @@ pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryP
     });
 
     let mut response = match asked.await {
-        Ok(Answer::Join(response)) => response,
+        Ok(GroupResponse::Join(response)) => response,
         Ok(other) => panic!("unexpected coordinator response to JoinGroup: {other:?}"),
-        Err(error_code) => return refused(version, asked_id, error_code),
+        Err(error_code) => return error_response(version, asked_id, error_code),
     };
     if response.error_code.is_error() {
         response.protocol_name = None;
@@ -86,7 +86,7 @@ pub async fn handle(call: &Call, request: JoinGroupRequest, memory: &mut MemoryP
     response
 }
 
-fn refused(version: i16, member_id: Text, error_code: ErrorCode) -> JoinGroupResponse {
+fn error_response(version: i16, member_id: Text, error_code: ErrorCode) -> JoinGroupResponse {
     let protocol_name = (version < NULL_PROTOCOL_FROM).then(Text::default);
     JoinGroupResponse { error_code, member_id, protocol_name, ..Default::default() }
 }

@@ -1,7 +1,7 @@
 //! LeaveGroup.
 
 use super::group;
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::leave_group::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -23,12 +23,12 @@ pub async fn handle(call: &Call, request: LeaveGroupRequest) -> LeaveGroupRespon
     };
 
     let named = members.clone();
-    let asked = group::ask_as_member(call, &request.group_id, move |turn, ticket| {
+    let asked = group::call_coordinator_as_member(call, &request.group_id, move |turn, ticket| {
         turn.shard.leave(turn.now, &id, ticket, &members, turn.out);
     });
     let codes = match asked.await {
-        Ok(Answer::Left(Some(codes))) => codes,
-        Ok(Answer::Left(None)) => vec![ErrorCode::UNKNOWN_MEMBER_ID; named.len()],
+        Ok(GroupResponse::Left(Some(codes))) => codes,
+        Ok(GroupResponse::Left(None)) => vec![ErrorCode::UNKNOWN_MEMBER_ID; named.len()],
         Ok(other) => panic!("unexpected coordinator response to LeaveGroup: {other:?}"),
         Err(code) => return failed(code),
     };

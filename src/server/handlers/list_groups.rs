@@ -3,7 +3,7 @@
 use super::group;
 use crate::machine::access::{Operation, ResourceType};
 use crate::machine::controller::names::OFFSETS_TOPIC;
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::list_groups::ListedGroup;
 use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
@@ -14,12 +14,12 @@ use crate::server::call::Call;
 pub async fn handle(call: &Call, request: ListGroupsRequest) -> ListGroupsResponse {
     let mut groups = Vec::new();
     for id in call.context.controller.read(|controller| controller.coordinators(OFFSETS_TOPIC)) {
-        let asked = group::ask_partition(call, id, false, |turn, ticket| {
+        let asked = group::call_partition_coordinator(call, id, false, |turn, ticket| {
             let listed = turn.shard.list();
-            turn.out.answer(ticket, Answer::Listed(listed));
+            turn.out.respond(ticket, GroupResponse::Listed(listed));
         });
         match asked.await {
-            Ok(Answer::Listed(listed)) => groups.extend(listed),
+            Ok(GroupResponse::Listed(listed)) => groups.extend(listed),
             Ok(other) => panic!("unexpected coordinator response to ListGroups: {other:?}"),
             // Another broker coordinates this partition.
             Err(ErrorCode::NOT_COORDINATOR) if call.context.node.has_peers() => {}

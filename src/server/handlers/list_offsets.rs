@@ -26,7 +26,7 @@ const UNKNOWN: i64 = -1;
 
 /// The offset that a request's timestamp field selects. Negative timestamps are sentinel values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
+enum OffsetQuery {
     Latest,
     Earliest,
     MaxTimestamp,
@@ -35,7 +35,7 @@ enum Wanted {
     Time(Timestamp),
 }
 
-impl Wanted {
+impl OffsetQuery {
     /// Decodes the timestamp field. Returns `None` for a sentinel value that this API version does not support.
     fn from_wire(timestamp: i64, version: i16) -> Option<Self> {
         let (wanted, from) = match timestamp {
@@ -54,7 +54,7 @@ impl Wanted {
 }
 
 /// The result of an offset lookup.
-struct Found {
+struct OffsetLookup {
     offset: i64,
     timestamp: i64,
     epoch: Option<Term>,
@@ -83,10 +83,10 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
             let found = match (counts.remove(&(topic.name.clone(), asked.partition_index)), allowed) {
                 (None, _) => continue,
                 (_, Err(code)) => Err(code),
-                (Some(1), _) => find(call, id, &asked, request.replica_id, request.isolation_level > 0).await,
+                (Some(1), _) => look_up_offset(call, id, &asked, request.replica_id, request.isolation_level > 0).await,
                 (Some(_), _) => Err(ErrorCode::INVALID_REQUEST),
             };
-            topics[place].partitions.push(answer(call, asked.partition_index, found));
+            topics[place].partitions.push(partition_response(call, asked.partition_index, found));
         }
     }
 
@@ -95,7 +95,7 @@ pub async fn handle(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResp
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
-fn answer(call: &Call, partition_index: i32, found: Result<Found, ErrorCode>) -> ListOffsetsPartitionResponse {
+fn partition_response(call: &Call, partition_index: i32, found: Result<OffsetLookup, ErrorCode>) -> ListOffsetsPartitionResponse {
     match found {
         Err(error_code) => {
             call.context.metrics.error(call.header.api.key(), error_code.0);
@@ -114,14 +114,14 @@ fn answer(call: &Call, partition_index: i32, found: Result<Found, ErrorCode>) ->
     }
 }
 
-async fn find(
+async fn look_up_offset(
     call: &Call,
     topic: Option<TopicId>,
     asked: &ListOffsetsPartition,
     replica_id: i32,
     read_committed: bool,
-) -> Result<Found, ErrorCode> {
-    let wanted = Wanted::from_wire(asked.timestamp, call.version()).ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
+) -> Result<OffsetLookup, ErrorCode> {
+    let wanted = OffsetQuery::from_wire(asked.timestamp, call.version()).ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
     let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let id = PartitionId { topic, partition: PartitionIndex(asked.partition_index) };
     let replica = call.context.replicas.get(id).ok_or_else(|| error::missing_partition(&call.context, id))?;
@@ -135,30 +135,30 @@ async fn find(
         CONSUMER => marks.high_watermark,
         _ => replica.log().state().log_end_offset,
     };
-    let at = |offset: Offset, epoch| Found { offset: offset.0, timestamp: UNKNOWN, epoch };
+    let at = |offset: Offset, epoch| OffsetLookup { offset: offset.0, timestamp: UNKNOWN, epoch };
     Ok(match wanted {
-        Wanted::Latest => at(end, marks.term),
-        Wanted::Earliest => at(marks.log_start, replica.log().epoch_at(marks.log_start)),
-        Wanted::Tiered => Found { offset: UNKNOWN, timestamp: UNKNOWN, epoch: None },
-        Wanted::MaxTimestamp | Wanted::Time(_) => by_time(call, &replica, wanted, marks.log_start, end).await?,
+        OffsetQuery::Latest => at(end, marks.term),
+        OffsetQuery::Earliest => at(marks.log_start, replica.log().epoch_at(marks.log_start)),
+        OffsetQuery::Tiered => OffsetLookup { offset: UNKNOWN, timestamp: UNKNOWN, epoch: None },
+        OffsetQuery::MaxTimestamp | OffsetQuery::Time(_) => by_time(call, &replica, wanted, marks.log_start, end).await?,
     })
 }
 
 async fn by_time(
     call: &Call,
     replica: &Replica,
-    wanted: Wanted,
+    wanted: OffsetQuery,
     start: Offset,
     end: Offset,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetLookup, ErrorCode> {
     let log = Arc::clone(replica.log());
     let search = move || match wanted {
-        Wanted::Time(timestamp) => log.offset_for_time(timestamp, start..end),
+        OffsetQuery::Time(timestamp) => log.offset_for_time(timestamp, start..end),
         _ => log.max_timestamp(start..end),
     };
     Ok(match on_disk(call, search).await?.map_err(|failure| error::read(&failure))? {
-        Some(found) => Found { offset: found.offset.0, timestamp: found.timestamp.0, epoch: Some(found.epoch) },
-        None => Found { offset: UNKNOWN, timestamp: UNKNOWN, epoch: None },
+        Some(found) => OffsetLookup { offset: found.offset.0, timestamp: found.timestamp.0, epoch: Some(found.epoch) },
+        None => OffsetLookup { offset: UNKNOWN, timestamp: UNKNOWN, epoch: None },
     })
 }
 
@@ -168,13 +168,13 @@ mod tests {
 
     #[test]
     fn special_timestamps_exist_from_their_versions_on() {
-        assert_eq!(Wanted::from_wire(-1, 1), Some(Wanted::Latest));
-        assert_eq!(Wanted::from_wire(-2, 1), Some(Wanted::Earliest));
-        assert_eq!((Wanted::from_wire(-3, 6), Wanted::from_wire(-3, 7)), (None, Some(Wanted::MaxTimestamp)));
-        assert_eq!((Wanted::from_wire(-4, 7), Wanted::from_wire(-4, 8)), (None, Some(Wanted::Earliest)));
-        assert_eq!((Wanted::from_wire(-5, 8), Wanted::from_wire(-5, 9)), (None, Some(Wanted::Tiered)));
-        assert_eq!((Wanted::from_wire(-6, 10), Wanted::from_wire(-6, 11)), (None, Some(Wanted::Tiered)));
-        assert_eq!(Wanted::from_wire(-7, 11), None);
-        assert_eq!(Wanted::from_wire(0, 1), Some(Wanted::Time(Timestamp(0))));
+        assert_eq!(OffsetQuery::from_wire(-1, 1), Some(OffsetQuery::Latest));
+        assert_eq!(OffsetQuery::from_wire(-2, 1), Some(OffsetQuery::Earliest));
+        assert_eq!((OffsetQuery::from_wire(-3, 6), OffsetQuery::from_wire(-3, 7)), (None, Some(OffsetQuery::MaxTimestamp)));
+        assert_eq!((OffsetQuery::from_wire(-4, 7), OffsetQuery::from_wire(-4, 8)), (None, Some(OffsetQuery::Earliest)));
+        assert_eq!((OffsetQuery::from_wire(-5, 8), OffsetQuery::from_wire(-5, 9)), (None, Some(OffsetQuery::Tiered)));
+        assert_eq!((OffsetQuery::from_wire(-6, 10), OffsetQuery::from_wire(-6, 11)), (None, Some(OffsetQuery::Tiered)));
+        assert_eq!(OffsetQuery::from_wire(-7, 11), None);
+        assert_eq!(OffsetQuery::from_wire(0, 1), Some(OffsetQuery::Time(Timestamp(0))));
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::alter::denied;
 use crate::ids::BrokerId;
 use crate::machine::access::Operation;
-use crate::machine::controller::Controller;
-use crate::machine::controller::reassign::Reassigning;
+use crate::machine::controller::ClusterMetadata;
+use crate::machine::controller::reassign::OngoingReassignment;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsTopics, OngoingPartitionReassignment, OngoingTopicReassignment,
@@ -46,26 +46,26 @@ pub async fn handle(call: &Call, request: ListPartitionReassignmentsRequest) -> 
     ListPartitionReassignmentsResponse { topics, ..Default::default() }
 }
 
-fn all(controller: &Controller) -> Vec<OngoingTopicReassignment> {
+fn all(controller: &ClusterMetadata) -> Vec<OngoingTopicReassignment> {
     let mut found: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
-    for (id, _) in controller.all_moving() {
+    for (id, _) in controller.pending_reassignments() {
         if let (Some(topic), Some(moving)) = (controller.topic_by_id(id.topic), controller.reassigning(id)) {
-            found.entry(&topic.name).or_default().push(told(id.partition.0, moving));
+            found.entry(&topic.name).or_default().push(to_ongoing_reassignment(id.partition.0, moving));
         }
     }
     found.into_iter().map(|(name, partitions)| OngoingTopicReassignment { name: name.into(), partitions }).collect()
 }
 
-fn of_topic(controller: &Controller, topic: &ListPartitionReassignmentsTopics) -> Option<OngoingTopicReassignment> {
+fn of_topic(controller: &ClusterMetadata, topic: &ListPartitionReassignmentsTopics) -> Option<OngoingTopicReassignment> {
     let partition = |index: &i32| {
         let id = controller.find_partition(&topic.name, *index).ok()?;
-        Some(told(*index, controller.reassigning(id)?))
+        Some(to_ongoing_reassignment(*index, controller.reassigning(id)?))
     };
     let partitions: Vec<_> = topic.partition_indexes.iter().filter_map(partition).collect();
     (!partitions.is_empty()).then(|| OngoingTopicReassignment { name: topic.name.clone(), partitions })
 }
 
-fn told(partition_index: i32, moving: Reassigning) -> OngoingPartitionReassignment {
+fn to_ongoing_reassignment(partition_index: i32, moving: OngoingReassignment) -> OngoingPartitionReassignment {
     let ids = |brokers: Vec<BrokerId>| brokers.into_iter().map(|broker| broker.0).collect();
     OngoingPartitionReassignment {
         partition_index,

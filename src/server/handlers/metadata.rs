@@ -63,7 +63,7 @@ pub async fn handle(call: &Call, request: MetadataRequest) -> MetadataResponse {
     for broker in context.brokers() {
         let id = broker.id.0;
         match call.session.reach(context, broker) {
-            Some(reached) => brokers.push(told(reached)),
+            Some(reached) => brokers.push(to_response_broker(reached)),
             None => hide_leader(call, &mut topics, id),
         }
     }
@@ -89,7 +89,7 @@ fn hide_leader(call: &Call, topics: &mut [MetadataResponseTopic], broker: i32) {
     }
 }
 
-fn told(broker: BrokerEndpoint) -> MetadataResponseBroker {
+fn to_response_broker(broker: BrokerEndpoint) -> MetadataResponseBroker {
     let BrokerEndpoint { id, host, port, rack } = broker;
     MetadataResponseBroker { node_id: id.0, host, port, rack }
 }

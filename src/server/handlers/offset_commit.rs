@@ -4,8 +4,8 @@ use super::group;
 use crate::ids::{Offset, PartitionId, PartitionIndex, Timestamp, TopicId};
 use crate::machine::access::Operation;
 use crate::machine::groups::classic::MemberIdentity;
-use crate::machine::groups::offsets::Commit;
-use crate::machine::groups::record::Committed;
+use crate::machine::groups::offsets::OffsetCommit;
+use crate::machine::groups::record::CommittedOffset;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -22,12 +22,12 @@ const MEMBER_EPOCHS_FROM: i16 = 9;
 const IDS_FROM: i16 = 10;
 
 /// The offsets to commit, as (topic, partition, offset).
-pub(super) type Offsets = Vec<(Text, PartitionIndex, Committed)>;
+pub(super) type Offsets = Vec<(Text, PartitionIndex, CommittedOffset)>;
 
 /// Handles one OffsetCommit request.
 pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
     if let Err(code) = call.check_group(Operation::Read, &request.group_id) {
-        return OffsetCommitResponse { topics: refuse_all(&request.topics, code), ..Default::default() };
+        return OffsetCommitResponse { topics: reject_all(&request.topics, code), ..Default::default() };
     }
     let (offsets, mut topics) =
         check_all(call, &request.topics, call.version() >= IDS_FROM, request.retention_time_ms).await;
@@ -38,7 +38,7 @@ pub async fn handle(call: &Call, request: OffsetCommitRequest) -> OffsetCommitRe
 }
 
 /// Returns response topics in which every partition has `error_code`.
-pub(super) fn refuse_all(asked: &[OffsetCommitRequestTopic], error_code: ErrorCode) -> Vec<OffsetCommitResponseTopic> {
+pub(super) fn reject_all(asked: &[OffsetCommitRequestTopic], error_code: ErrorCode) -> Vec<OffsetCommitResponseTopic> {
     let refused = |it: &OffsetCommitRequestPartition| OffsetCommitResponsePartition {
         partition_index: it.partition_index,
         error_code,
@@ -63,14 +63,14 @@ pub(super) async fn check_all(
     // If this broker cannot catch up with the controller, it reports new topics as unknown and the client retries the commit.
     group::knows_topics(call, || asked.iter().all(|topic| is_known(call, topic, by_id))).await;
 
-    let mut names = group::Names::default();
+    let mut names = group::TopicNameCache::default();
     let mut offsets = Vec::new();
     let mut topics: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(asked.len());
     for topic in asked {
-        let found = find(call, &mut names, topic, by_id);
+        let found = authorize_topic(call, &mut names, topic, by_id);
         let partitions = topic.partitions.iter().map(|partition| {
             let checked = check(call, &found, partition).map(|(id, name)| {
-                let committed = Committed {
+                let committed = CommittedOffset {
                     offset: Offset(partition.committed_offset),
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_ref().map(Text::detached).unwrap_or_default(),
@@ -101,14 +101,14 @@ fn is_known(call: &Call, topic: &OffsetCommitRequestTopic, by_id: bool) -> bool 
 }
 
 /// A topic's id and name.
-type Found = (TopicId, Text);
+type ResolvedTopic = (TopicId, Text);
 
-fn find(
+fn authorize_topic(
     call: &Call,
-    names: &mut group::Names,
+    names: &mut group::TopicNameCache,
     topic: &OffsetCommitRequestTopic,
     by_id: bool,
-) -> Result<Found, ErrorCode> {
+) -> Result<ResolvedTopic, ErrorCode> {
     if by_id {
         let name = names.of(call, topic.topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
         call.check_topic(Operation::Read, &name)?;
@@ -121,9 +121,9 @@ fn find(
 
 fn check(
     call: &Call,
-    topic: &Result<Found, ErrorCode>,
+    topic: &Result<ResolvedTopic, ErrorCode>,
     partition: &OffsetCommitRequestPartition,
-) -> Result<Found, ErrorCode> {
+) -> Result<ResolvedTopic, ErrorCode> {
     let (topic, name) = topic.clone()?;
     let id = PartitionId { topic, partition: PartitionIndex(partition.partition_index) };
     if !call.context.controller.has_partition(id) {
@@ -141,8 +141,8 @@ async fn commit(call: &Call, request: &OffsetCommitRequest, offsets: Offsets) ->
         generation: request.generation_id_or_member_epoch,
     };
     let knows_member_epochs = call.version() >= MEMBER_EPOCHS_FROM;
-    let asked = group::ask(call, &request.group_id, false, move |turn, ticket| {
-        let commit = Commit { ticket, member, offsets, knows_member_epochs };
+    let asked = group::call_coordinator(call, &request.group_id, false, move |turn, ticket| {
+        let commit = OffsetCommit { ticket, member, offsets, knows_member_epochs };
         turn.shard.commit_offsets(turn.now, &id, commit, turn.out);
     });
     group::code(asked.await)

@@ -3,7 +3,7 @@
 use super::group;
 use crate::ids::{PartitionId, PartitionIndex, TopicId};
 use crate::machine::access::Operation;
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_delete::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
@@ -28,16 +28,16 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
         .map(|(topic, allowed)| {
             let partitions = topic.partitions.iter().map(|partition| PartitionIndex(partition.partition_index));
             let topic_id = call.context.controller.topic_id(&topic.name).filter(|_| allowed.is_ok());
-            (topic.name.detached(), partitions.filter(|partition| is_there(call, topic_id, *partition)).collect())
+            (topic.name.detached(), partitions.filter(|partition| partition_exists(call, topic_id, *partition)).collect())
         })
         .collect();
 
-    let asked = group::ask(call, &request.group_id, true, move |turn, ticket| {
+    let asked = group::call_coordinator(call, &request.group_id, true, move |turn, ticket| {
         turn.shard.delete_offsets(&id, &wanted, turn.committed, ticket, turn.out);
     });
     let codes = match asked.await {
-        Ok(Answer::Deleted(Ok(codes))) => codes,
-        Ok(Answer::Deleted(Err(error_code))) | Err(error_code) => {
+        Ok(GroupResponse::Deleted(Ok(codes))) => codes,
+        Ok(GroupResponse::Deleted(Err(error_code))) | Err(error_code) => {
             return OffsetDeleteResponse { error_code, ..Default::default() };
         }
         Ok(other) => panic!("unexpected coordinator response to OffsetDelete: {other:?}"),
@@ -47,7 +47,7 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
         let topic_id = call.context.controller.topic_id(&topic.name);
         let partitions = topic.partitions.into_iter().map(|partition| {
             let partition_index = partition.partition_index;
-            let is_there = is_there(call, topic_id, PartitionIndex(partition_index));
+            let is_there = partition_exists(call, topic_id, PartitionIndex(partition_index));
             let error_code =
                 allowed.err().unwrap_or(if is_there { code } else { ErrorCode::UNKNOWN_TOPIC_OR_PARTITION });
             OffsetDeleteResponsePartition { partition_index, error_code }
@@ -57,6 +57,6 @@ pub async fn handle(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteRe
     OffsetDeleteResponse { topics: topics.collect(), ..Default::default() }
 }
 
-fn is_there(call: &Call, topic: Option<TopicId>, partition: PartitionIndex) -> bool {
+fn partition_exists(call: &Call, topic: Option<TopicId>, partition: PartitionIndex) -> bool {
     topic.is_some_and(|topic| call.context.controller.has_partition(PartitionId { topic, partition }))
 }

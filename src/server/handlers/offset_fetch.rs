@@ -8,9 +8,9 @@ use super::group;
 use crate::flaws::Flaw;
 use crate::ids::{PartitionIndex, TopicId};
 use crate::machine::access::Operation;
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::machine::groups::offsets::OffsetReader;
-use crate::machine::groups::record::Committed;
+use crate::machine::groups::record::CommittedOffset;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, OffsetFetchResponseGroup,
@@ -33,7 +33,7 @@ const AS_COMMITTED: i64 = -1000;
 const NOT_CAUGHT_UP: ErrorCode = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
 
 /// The requested partitions by topic, or `None` for all partitions.
-type Wanted = Option<Vec<(Text, Vec<i32>)>>;
+type RequestedPartitions = Option<Vec<(Text, Vec<i32>)>>;
 
 /// Handles one OffsetFetch request.
 pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
@@ -49,7 +49,7 @@ pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResp
     }
 
     let named = |topic: OffsetFetchRequestTopic| (topic.name.detached(), topic.partition_indexes);
-    let wanted: Wanted = request.topics.map(|topics| topics.into_iter().map(named).collect());
+    let wanted: RequestedPartitions = request.topics.map(|topics| topics.into_iter().map(named).collect());
     let group = OffsetFetchRequestGroup { group_id: request.group_id, ..Default::default() };
     if let Err(error_code) = call.check_group(Operation::Describe, &group.group_id) {
         let topics = failed(wanted.filter(|_| call.version() == 1), error_code);
@@ -64,29 +64,29 @@ pub async fn handle(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResp
 
 async fn of_group(call: &Call, mut group: OffsetFetchRequestGroup, stable: bool) -> OffsetFetchResponseGroup {
     if let Err(code) = call.check_group(Operation::Describe, &group.group_id) {
-        return refused(group.group_id, code, None);
+        return group_error_response(group.group_id, code, None);
     }
     let topics = group.topics.take();
     let is_known = |topic: &OffsetFetchRequestTopics| call.context.controller.topic_name(topic.topic_id).is_some();
     if call.version() >= IDS_FROM && !group::knows_topics(call, || topics.iter().flatten().all(is_known)).await {
-        return refused(group.group_id, NOT_CAUGHT_UP, topics);
+        return group_error_response(group.group_id, NOT_CAUGHT_UP, topics);
     }
 
     let again = topics.clone();
-    let mut asked = Asked::default();
+    let mut asked = TopicIdMapping::default();
     let wanted = topics.map(|topics| asked.names(call, topics));
     let found = fetch(call, &group, wanted, stable).await;
     let group_id = group.group_id;
     match found {
-        Ok(found) => OffsetFetchResponseGroup { group_id, topics: asked.answer(call, found), ..Default::default() },
-        Err(error_code) => refused(group_id, error_code, again),
+        Ok(found) => OffsetFetchResponseGroup { group_id, topics: asked.into_response_topics(call, found), ..Default::default() },
+        Err(error_code) => group_error_response(group_id, error_code, again),
     }
 }
 
 /// Returns the response for a group-level error.
 ///
 /// For retriable errors, the response also lists the requested partitions: librdkafka retries only the listed partitions and does not consume the others until the next rebalance. Other clients look only at the group's error code.
-fn refused(
+fn group_error_response(
     group_id: Text,
     error_code: ErrorCode,
     asked: Option<Vec<OffsetFetchRequestTopics>>,
@@ -105,7 +105,7 @@ fn refused(
             .map(|partition| OffsetFetchResponsePartitions {
                 committed_offset: AS_COMMITTED,
                 error_code: of_partitions,
-                ..batched(shown(PartitionIndex(partition), None))
+                ..batched(partition_response(PartitionIndex(partition), None))
             })
             .collect(),
     });
@@ -114,15 +114,15 @@ fn refused(
 
 /// Translates between the topic ids in a request and the topic names that the coordinator uses.
 #[derive(Default)]
-struct Asked {
-    names: group::Names,
+struct TopicIdMapping {
+    names: group::TopicNameCache,
     /// The topics that exist, in order.
     ids: Vec<TopicId>,
     /// The topics that do not exist.
     unknown: Vec<OffsetFetchRequestTopics>,
 }
 
-impl Asked {
+impl TopicIdMapping {
     /// Returns the requested partitions keyed by topic name.
     fn names(&mut self, call: &Call, topics: Vec<OffsetFetchRequestTopics>) -> Vec<(Text, Vec<i32>)> {
         let mut wanted = Vec::with_capacity(topics.len());
@@ -140,7 +140,7 @@ impl Asked {
     }
 
     /// Builds the response topics: first the topics in `found`, then the unknown ones. If the client requested all topics, their ids are looked up by name.
-    fn answer(self, call: &Call, found: Vec<OffsetFetchResponseTopic>) -> Vec<OffsetFetchResponseTopics> {
+    fn into_response_topics(self, call: &Call, found: Vec<OffsetFetchResponseTopic>) -> Vec<OffsetFetchResponseTopics> {
         let mut ids = self.ids.into_iter();
         let found = found.into_iter().filter_map(|OffsetFetchResponseTopic { name, partitions }| {
             let topic_id = match call.version() >= IDS_FROM {
@@ -154,7 +154,7 @@ impl Asked {
         let unknown = self.unknown.iter().map(|topic| {
             let partitions = topic.partition_indexes.iter().map(|partition| OffsetFetchResponsePartitions {
                 error_code: ErrorCode::UNKNOWN_TOPIC_ID,
-                ..batched(shown(PartitionIndex(*partition), None))
+                ..batched(partition_response(PartitionIndex(*partition), None))
             });
             OffsetFetchResponseTopics {
                 topic_id: topic.topic_id,
@@ -170,7 +170,7 @@ impl Asked {
 async fn fetch(
     call: &Call,
     group: &OffsetFetchRequestGroup,
-    wanted: Wanted,
+    wanted: RequestedPartitions,
     stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopic>, ErrorCode> {
     let id = group.group_id.detached();
@@ -178,19 +178,19 @@ async fn fetch(
     let shape: Option<Vec<(Text, usize)>> =
         wanted.as_ref().map(|wanted| wanted.iter().map(|(name, indexes)| (name.clone(), indexes.len())).collect());
     let (tell, unstable) = oneshot::channel();
-    let asked = group::ask(call, &group.group_id, false, move |turn, ticket| {
+    let asked = group::call_coordinator(call, &group.group_id, false, move |turn, ticket| {
         let found = turn.shard.fetch(&id, &reader, wanted.as_deref(), turn.committed);
         if stable {
             drop(tell.send(turn.shard.unstable(&id, wanted.as_deref(), turn.committed)));
         }
-        turn.out.answer(ticket, Answer::Fetched(found));
+        turn.out.respond(ticket, GroupResponse::Fetched(found));
     });
-    let mut found = match asked.await.map_err(told)? {
-        Answer::Fetched(found) => found?,
+    let mut found = match asked.await.map_err(map_coordinator_error)? {
+        GroupResponse::Fetched(found) => found?,
         other => panic!("unexpected coordinator response to OffsetFetch: {other:?}"),
     };
 
-    let is_of_another = |(topic, _, committed): &Found| {
+    let is_of_another = |(topic, _, committed): &FetchedOffset| {
         let of = committed.as_ref().and_then(|committed| committed.topic);
         of.is_some() && of != call.context.controller.topic_id(topic)
     };
@@ -203,12 +203,12 @@ async fn fetch(
     let Some(shape) = shape else {
         return Ok(all(found, &unstable).into_iter().filter(|topic| call.sees_topic(&topic.name)).collect());
     };
-    let mut found = found.into_iter().map(|found| shown_if_stable(found, &unstable));
+    let mut found = found.into_iter().map(|found| stable_partition_response(found, &unstable));
     let topic = |(name, count): (Text, usize)| {
         let refusal = call.check_topic(Operation::Describe, &name).err();
         let partitions = found.by_ref().take(count).map(|found| match refusal {
             Some(error_code) => {
-                OffsetFetchResponsePartition { error_code, ..shown(PartitionIndex(found.partition_index), None) }
+                OffsetFetchResponsePartition { error_code, ..partition_response(PartitionIndex(found.partition_index), None) }
             }
             None => found,
         });
@@ -218,18 +218,18 @@ async fn fetch(
 }
 
 /// Replaces `COORDINATOR_NOT_AVAILABLE` with `NOT_COORDINATOR`. Java consumers up to 3.8 fail on the former, but rediscover the coordinator and retry on the latter.
-fn told(error_code: ErrorCode) -> ErrorCode {
+fn map_coordinator_error(error_code: ErrorCode) -> ErrorCode {
     if error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE { ErrorCode::NOT_COORDINATOR } else { error_code }
 }
 
-type Unstable = BTreeSet<(Text, PartitionIndex)>;
-type Found = (Text, PartitionIndex, Option<Committed>);
+type UnstablePartitions = BTreeSet<(Text, PartitionIndex)>;
+type FetchedOffset = (Text, PartitionIndex, Option<CommittedOffset>);
 
 /// Groups all offsets by topic, preserving their order. Omits the offsets of deleted topics.
-fn all(found: Vec<Found>, unstable: &Unstable) -> Vec<OffsetFetchResponseTopic> {
+fn all(found: Vec<FetchedOffset>, unstable: &UnstablePartitions) -> Vec<OffsetFetchResponseTopic> {
     let mut topics: Vec<OffsetFetchResponseTopic> = Vec::new();
     for (name, partition, committed) in found.into_iter().filter(|(_, _, committed)| committed.is_some()) {
-        let partition = shown_if_stable((name.clone(), partition, committed), unstable);
+        let partition = stable_partition_response((name.clone(), partition, committed), unstable);
         match topics.last_mut().filter(|last| last.name == name) {
             Some(last) => last.partitions.push(partition),
             None => topics.push(OffsetFetchResponseTopic { name, partitions: vec![partition] }),
@@ -238,17 +238,17 @@ fn all(found: Vec<Found>, unstable: &Unstable) -> Vec<OffsetFetchResponseTopic> 
     topics
 }
 
-fn shown_if_stable((topic, partition, committed): Found, unstable: &Unstable) -> OffsetFetchResponsePartition {
+fn stable_partition_response((topic, partition, committed): FetchedOffset, unstable: &UnstablePartitions) -> OffsetFetchResponsePartition {
     if unstable.contains(&(topic, partition)) {
         return OffsetFetchResponsePartition {
             error_code: ErrorCode::UNSTABLE_OFFSET_COMMIT,
-            ..shown(partition, None)
+            ..partition_response(partition, None)
         };
     }
-    shown(partition, committed)
+    partition_response(partition, committed)
 }
 
-fn shown(partition: PartitionIndex, committed: Option<Committed>) -> OffsetFetchResponsePartition {
+fn partition_response(partition: PartitionIndex, committed: Option<CommittedOffset>) -> OffsetFetchResponsePartition {
     let (offset, epoch, metadata) = match committed {
         Some(committed) => (committed.offset.0, committed.leader_epoch, committed.metadata),
         None => (NONE, NO_EPOCH, Text::default()),
@@ -272,11 +272,11 @@ fn batched(partition: OffsetFetchResponsePartition) -> OffsetFetchResponsePartit
     }
 }
 
-fn failed(wanted: Wanted, error_code: ErrorCode) -> Vec<OffsetFetchResponseTopic> {
+fn failed(wanted: RequestedPartitions, error_code: ErrorCode) -> Vec<OffsetFetchResponseTopic> {
     let topics = wanted.into_iter().flatten().map(|(name, partitions)| {
         let partitions = partitions
             .into_iter()
-            .map(|partition| OffsetFetchResponsePartition { error_code, ..shown(PartitionIndex(partition), None) });
+            .map(|partition| OffsetFetchResponsePartition { error_code, ..partition_response(PartitionIndex(partition), None) });
         OffsetFetchResponseTopic { name, partitions: partitions.collect() }
     });
     topics.collect()
@@ -294,7 +294,7 @@ mod tests {
             partition_indexes: vec![0, 3],
         };
         let told = |error_code| {
-            let answer = refused("readers".into(), error_code, Some(vec![topic()]));
+            let answer = group_error_response("readers".into(), error_code, Some(vec![topic()]));
             assert_eq!((&*answer.group_id, answer.error_code), ("readers", error_code));
             let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
             partitions

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use tokio::time::{Duration, Instant};
 
 use super::batch_sampler::BatchSampler;
-use super::produce_check::{Checked, check, failed};
-use super::produce_transaction::{Admissions, not_admitted};
+use super::produce_check::{ValidatedBatch, check, failed};
+use super::produce_transaction::{TransactionVerification, not_admitted};
 use crate::ids::{BrokerId, Offset, PartitionId, PartitionIndex, TopicId};
 use crate::machine::access::{Operation, Quota};
-use crate::machine::controller::Controller;
+use crate::machine::controller::ClusterMetadata;
 use crate::machine::controller::names::is_internal;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error_code::ErrorCode;
@@ -20,12 +20,12 @@ use crate::protocol::messages::produce::{
     TopicProduceResponse,
 };
 use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::replica::{Appended, SubmitError, Waited};
+use crate::replica::{PendingAppend, SubmitError, AppendWaitResult};
 use crate::server::brokers::BrokerEndpoint;
 use crate::server::call::Call;
 use crate::server::error;
 use crate::server::memory::MemoryPermit;
-use crate::server::reply::{ConnectionError, Reply, Slot};
+use crate::server::reply::{ConnectionError, Reply, ReplySlot};
 
 /// The first version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
@@ -37,7 +37,7 @@ const ALL: i16 = -1;
 const YIELD_FROM: usize = 16 << 10;
 
 /// The result for one partition's batch, which is either final or still pending.
-enum Outcome {
+enum ProduceOutcome {
     Known(Box<PartitionProduceResponse>),
     Pending {
         id: PartitionId,
@@ -45,7 +45,7 @@ enum Outcome {
         log_start: Offset,
         /// The number of replicas that must have the batch (`min.insync.replicas`). Checked only if greater than one.
         needed: usize,
-        appended: Appended,
+        appended: PendingAppend,
     },
 }
 
@@ -58,22 +58,22 @@ pub async fn handle(
     body: Bytes,
     memory: &mut MemoryPermit,
     samples: &BatchSampler,
-) -> Result<Slot, ConnectionError> {
+) -> Result<ReplySlot, ConnectionError> {
     call.charge(Quota::ProducedBytes, body.len());
     let request = decode_request::<ProduceRequest>(body, call.version())?;
     let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    call.context.request_memory.grow_for_answers(memory, partitions).await?;
+    call.context.request_memory.grow_for_responses(memory, partitions).await?;
 
     let acks = request.acks;
     // As in Kafka, the client's timeout limits the wait for other replicas, not the leader's own append.
     let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = (acks == -1 || call.context.node.has_peers()).then(|| Instant::now() + patience);
     let allowed = request.transactional_id.as_ref().map_or(Ok(()), |id| call.check_transaction(Operation::Write, id));
-    let found: Vec<_> = request.topic_data.iter().map(|topic| allowed.and_then(|()| find(call, topic))).collect();
+    let found: Vec<_> = request.topic_data.iter().map(|topic| allowed.and_then(|()| authorize_topic(call, topic))).collect();
     let admissions = match &request.transactional_id {
         // Box the future so that non-transactional requests do not pay for its size. Awaiting it here blocks the connection's next request, which preserves ordering.
-        Some(id) => Box::pin(Admissions::ask(call, id, transactional_batches(&request, &found))).await,
-        None => Admissions::default(),
+        Some(id) => Box::pin(TransactionVerification::verify(call, id, transactional_batches(&request, &found))).await,
+        None => TransactionVerification::default(),
     };
 
     let mut topics = Vec::with_capacity(request.topic_data.len());
@@ -86,10 +86,10 @@ pub async fn handle(
             let outcome = match acks {
                 // Only the broker's coordinators write to internal topics.
                 -1..=1 if is_internal && found.is_ok_and(|topic| exists(call, topic, partition.index)) => {
-                    Outcome::Known(Box::new(failed(partition.index, ErrorCode::INVALID_TOPIC_EXCEPTION)))
+                    ProduceOutcome::Known(Box::new(failed(partition.index, ErrorCode::INVALID_TOPIC_EXCEPTION)))
                 }
                 -1..=1 => submit(call, found, partition, acks, samples, &admissions).await,
-                _ => Outcome::Known(Box::new(failed(partition.index, ErrorCode::INVALID_REQUIRED_ACKS))),
+                _ => ProduceOutcome::Known(Box::new(failed(partition.index, ErrorCode::INVALID_REQUIRED_ACKS))),
             };
             outcomes.push(outcome);
         }
@@ -97,7 +97,7 @@ pub async fn handle(
     }
 
     let call = call.clone();
-    Ok(Slot::later(async move {
+    Ok(ReplySlot::later(async move {
         let mut response = ProduceResponse::default();
         for (name, topic_id, outcomes) in topics {
             let mut partition_responses = Vec::with_capacity(outcomes.len());
@@ -111,9 +111,9 @@ pub async fn handle(
 }
 
 /// The id of a topic that the client is authorized to write to, and whether the topic is internal.
-type Found = Result<(TopicId, bool), ErrorCode>;
+type AuthorizedTopic = Result<(TopicId, bool), ErrorCode>;
 
-fn find(call: &Call, topic: &TopicProduceData) -> Found {
+fn authorize_topic(call: &Call, topic: &TopicProduceData) -> AuthorizedTopic {
     if call.version() < IDS_FROM {
         let name = topic.name.as_str();
         call.check_topic(Operation::Write, name)?;
@@ -121,12 +121,12 @@ fn find(call: &Call, topic: &TopicProduceData) -> Found {
         return Ok((found, is_internal(name)));
     }
     call.check_topic_id(Operation::Write, topic.topic_id)?;
-    let name_is_internal = |controller: &Controller| Some(is_internal(&controller.topic_by_id(topic.topic_id)?.name));
+    let name_is_internal = |controller: &ClusterMetadata| Some(is_internal(&controller.topic_by_id(topic.topic_id)?.name));
     Ok((topic.topic_id, call.context.controller.read(name_is_internal).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?))
 }
 
 /// Returns the partition and header of each transactional batch in a request. The headers are not validated yet.
-fn transactional_batches(request: &ProduceRequest, found: &[Found]) -> Vec<(PartitionId, BatchHeader)> {
+fn transactional_batches(request: &ProduceRequest, found: &[AuthorizedTopic]) -> Vec<(PartitionId, BatchHeader)> {
     let mut batches = Vec::new();
     for (data, found) in request.topic_data.iter().zip(found) {
         let Ok((topic, false)) = *found else { continue };
@@ -170,10 +170,10 @@ async fn submit(
     data: PartitionProduceData,
     acks: i16,
     samples: &BatchSampler,
-    admissions: &Admissions,
-) -> Outcome {
+    admissions: &TransactionVerification,
+) -> ProduceOutcome {
     let index = data.index;
-    let known = |response| Outcome::Known(Box::new(response));
+    let known = |response| ProduceOutcome::Known(Box::new(response));
     let topic = match topic {
         Ok(topic) => topic,
         Err(code) => return known(failed(index, code)),
@@ -181,7 +181,7 @@ async fn submit(
     let id = PartitionId { topic, partition: PartitionIndex(index) };
     let Some(replica) = call.context.replicas.get(id) else {
         let response = failed(index, error::missing_partition(&call.context, id));
-        return known(hint(call, id, response));
+        return known(add_leader_hint(call, id, response));
     };
 
     let bytes = data.records.map(|records| records.into_bytes()).unwrap_or_default();
@@ -191,7 +191,7 @@ async fn submit(
     if !checked.as_ref().is_ok_and(|checked| checked.unpacked_bytes < YIELD_FROM) {
         tokio::task::yield_now().await;
     }
-    let Checked { batch, header, append_time, .. } = match checked {
+    let ValidatedBatch { batch, header, append_time, .. } = match checked {
         Ok(checked) => checked,
         Err(refused) => return known(refused.response(index)),
     };
@@ -200,13 +200,13 @@ async fn submit(
         Ok(admission) => admission,
         Err(code) => {
             if code.is_retriable() {
-                replica.send_back(&header);
+                replica.expect_retry(&header);
             }
-            return known(hint(call, id, not_admitted(index, code)));
+            return known(add_leader_hint(call, id, not_admitted(index, code)));
         }
     };
     if needed > 1 && replica.term().is_some() && call.context.live_voters(id) < needed {
-        replica.send_back(&header);
+        replica.expect_retry(&header);
         return known(failed(index, ErrorCode::NOT_ENOUGH_REPLICAS));
     }
 
@@ -214,7 +214,7 @@ async fn submit(
     call.context.metrics.produce_records.inc_by(u64::try_from(header.record_count).unwrap_or(0));
     let log_start = replica.log_start();
     let appended = replica.append_as(batch, header, admission).await;
-    Outcome::Pending { id, append_time, log_start, needed, appended }
+    ProduceOutcome::Pending { id, append_time, log_start, needed, appended }
 }
 
 /// Returns the number of replicas that must have a batch: `min.insync.replicas`, capped at the replication factor.
@@ -227,7 +227,7 @@ fn required_replicas(call: &Call, id: PartitionId, configured: i64) -> usize {
 }
 
 /// Adds the current leader to a `NOT_LEADER_OR_FOLLOWER` response (KIP-951).
-fn hint(call: &Call, id: PartitionId, mut response: PartitionProduceResponse) -> PartitionProduceResponse {
+fn add_leader_hint(call: &Call, id: PartitionId, mut response: PartitionProduceResponse) -> PartitionProduceResponse {
     if call.version() >= 10 && response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER {
         let (leader_id, leader_epoch) = call.context.leader_hint(id);
         response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
@@ -235,20 +235,20 @@ fn hint(call: &Call, id: PartitionId, mut response: PartitionProduceResponse) ->
     response
 }
 
-async fn await_outcome(call: &Call, outcome: Outcome, deadline: Option<Instant>) -> PartitionProduceResponse {
+async fn await_outcome(call: &Call, outcome: ProduceOutcome, deadline: Option<Instant>) -> PartitionProduceResponse {
     let (id, append_time, log_start, needed, mut appended) = match outcome {
-        Outcome::Known(response) => return *response,
-        Outcome::Pending { id, append_time, log_start, needed, appended } => {
+        ProduceOutcome::Known(response) => return *response,
+        ProduceOutcome::Pending { id, append_time, log_start, needed, appended } => {
             (id, append_time, log_start, needed, appended)
         }
     };
     let partition = id.partition.0;
     let submitted = match appended.outcome(deadline).await {
-        Waited::Outcome(submitted) => submitted,
+        AppendWaitResult::Outcome(submitted) => submitted,
         // The batch may still be committed; an idempotent producer finds out when it retries.
-        Waited::TimeUp => return failed(partition, ErrorCode::REQUEST_TIMED_OUT),
+        AppendWaitResult::TimeUp => return failed(partition, ErrorCode::REQUEST_TIMED_OUT),
         // This error makes the client look up the new leader.
-        Waited::CutOff => Err(SubmitError::Unknown),
+        AppendWaitResult::CutOff => Err(SubmitError::Unknown),
     };
 
     match submitted {
@@ -271,7 +271,7 @@ async fn await_outcome(call: &Call, outcome: Outcome, deadline: Option<Instant>)
             if let SubmitError::StorageFull(_) = error {
                 call.context.metrics.storage_full.inc();
             }
-            hint(call, id, failed(partition, error::submit(&error)))
+            add_leader_hint(call, id, failed(partition, error::submit(&error)))
         }
     }
 }

@@ -27,11 +27,11 @@ const UNPACKED_BYTES: usize = 64 << 20;
 const UNPACKED_FACTOR: usize = 64;
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 /// The maximum number of record errors in one response. A small compressed batch can hold millions of invalid records, and listing them all would take gigabytes.
-const RECORDS_NAMED_MAX: usize = 1000;
+const RECORD_ERRORS_MAX: usize = 1000;
 
 /// A validated batch that is ready to be submitted.
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct ValidatedBatch {
     pub(super) batch: Bytes,
     pub(super) header: BatchHeader,
     /// The log append time if the topic uses `LogAppendTime`, or -1 otherwise.
@@ -42,14 +42,14 @@ pub(super) struct Checked {
 
 /// The error for a batch that failed validation.
 #[derive(Debug)]
-pub(super) struct Refused {
+pub(super) struct BatchRejection {
     code: ErrorCode,
     message: String,
     /// The index and error message of each invalid record, for `record_errors` (KIP-467).
     records: Vec<(i32, Text)>,
 }
 
-impl Refused {
+impl BatchRejection {
     fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), records: Vec::new() }
     }
@@ -80,7 +80,7 @@ pub(super) fn failed(index: i32, error_code: ErrorCode) -> PartitionProduceRespo
     }
 }
 
-impl From<BatchError> for Refused {
+impl From<BatchError> for BatchRejection {
     fn from(error: BatchError) -> Self {
         Self::new(error::batch(&error), error.to_string())
     }
@@ -93,19 +93,19 @@ pub(super) fn check(
     bytes: Bytes,
     now: Timestamp,
     samples: &BatchSampler,
-) -> Result<Checked, Refused> {
+) -> Result<ValidatedBatch, BatchRejection> {
     let sent = batch::check_client_header(&bytes)?;
     check_size(config, bytes.len())?;
     let codec = sent.compression()?;
     if codec == Compression::Zstd && version < ZSTD_FROM {
         let message = format!("Produce requests with version {version} are not allowed to use ZStandard compression");
-        return Err(Refused::new(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, message));
+        return Err(BatchRejection::new(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, message));
     }
 
     let has_client_times = config.timestamp_type == TimestampType::CreateTime;
     if has_client_times && sent.is_log_append_time() {
         let message = "Invalid timestamp type: a producer must not set the timestamp type to LogAppendTime.";
-        return Err(Refused::new(ErrorCode::INVALID_TIMESTAMP, message));
+        return Err(BatchRejection::new(ErrorCode::INVALID_TIMESTAMP, message));
     }
 
     let max_packed = usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX);
@@ -113,9 +113,9 @@ pub(super) fn check(
     let max_unpacked = max_unpacked.max(max_packed);
     let mut looked = RecordChecks::new(config, &sent, now);
     if codec != Compression::None && !looked.is_needed(config, &sent) && !samples.take(codec) {
-        return Ok(Checked { header: sent, batch: bytes, append_time: NO_APPEND_TIME, unpacked_bytes: 0 });
+        return Ok(ValidatedBatch { header: sent, batch: bytes, append_time: NO_APPEND_TIME, unpacked_bytes: 0 });
     }
-    let looked_bytes = check_records(&sent, &bytes, max_unpacked, |record| looked.see(record));
+    let looked_bytes = check_records(&sent, &bytes, max_unpacked, |record| looked.observe_record(record));
     if !looked_bytes.as_ref().is_ok_and(|_| looked.is_numbered && looked.newest == sent.max_timestamp) {
         samples.distrust();
     }
@@ -141,32 +141,32 @@ pub(super) fn check(
 
     // Check the size again, because rewriting may have made the batch larger.
     check_size(config, batch.len())?;
-    Ok(Checked { header: BatchHeader::parse(&batch)?, batch, append_time, unpacked_bytes })
+    Ok(ValidatedBatch { header: BatchHeader::parse(&batch)?, batch, append_time, unpacked_bytes })
 }
 
-fn check_size(config: &TopicConfig, size: usize) -> Result<(), Refused> {
+fn check_size(config: &TopicConfig, size: usize) -> Result<(), BatchRejection> {
     let size = i64::try_from(size).expect("a length fits in an i64");
     if size > config.max_message_bytes {
         let max = config.max_message_bytes;
         let message =
             format!("The record batch size is {size} bytes, which exceeds the maximum configured value of {max}.");
-        return Err(Refused::new(ErrorCode::MESSAGE_TOO_LARGE, message));
+        return Err(BatchRejection::new(ErrorCode::MESSAGE_TOO_LARGE, message));
     }
     if size > config.segment_bytes {
         let max = config.segment_bytes;
         let message = format!("A batch of {size} bytes does not fit into a segment of {max} bytes.");
-        return Err(Refused::new(ErrorCode::RECORD_LIST_TOO_LARGE, message));
+        return Err(BatchRejection::new(ErrorCode::RECORD_LIST_TOO_LARGE, message));
     }
     Ok(())
 }
 
-fn assemble(header: &BatchHeader, records: &[u8]) -> Result<Bytes, Refused> {
-    let too_large = || Refused::new(ErrorCode::MESSAGE_TOO_LARGE, "The record batch grows too large.");
+fn assemble(header: &BatchHeader, records: &[u8]) -> Result<Bytes, BatchRejection> {
+    let too_large = || BatchRejection::new(ErrorCode::MESSAGE_TOO_LARGE, "The record batch grows too large.");
     batch::assemble(header, records).ok_or_else(too_large)
 }
 
 /// Rewrites a batch's offset deltas to count from 0. Some clients (KafkaEx, early Sarama) leave this to the broker.
-fn renumber(header: &BatchHeader, codec: Compression, bytes: &Bytes, max_unpacked: usize) -> Result<Bytes, Refused> {
+fn renumber(header: &BatchHeader, codec: Compression, bytes: &Bytes, max_unpacked: usize) -> Result<Bytes, BatchRejection> {
     let plain = codec.decompress(&bytes.slice(HEADER_BYTES..), max_unpacked).map_err(BatchError::from)?;
     let records = renumbered(&plain).expect("the records were already validated");
     assemble(header, &codec.compress(&records))
@@ -216,22 +216,22 @@ impl RecordChecks {
         asks_of_each || header.max_timestamp == NO_TIME || !self.allowed.contains(&header.max_timestamp)
     }
 
-    fn see(&mut self, record: Framing) {
+    fn observe_record(&mut self, record: Framing) {
         let time = self.base_timestamp.saturating_add(record.timestamp_delta);
         self.newest = self.newest.max(time);
         self.is_numbered &= record.offset_delta == self.index;
         if self.needs_keys && !record.has_key {
-            if self.without_key.len() < RECORDS_NAMED_MAX {
+            if self.without_key.len() < RECORD_ERRORS_MAX {
                 self.without_key.push(self.index);
             }
-        } else if time != NO_TIME && !self.allowed.contains(&time) && self.out_of_range.len() < RECORDS_NAMED_MAX {
+        } else if time != NO_TIME && !self.allowed.contains(&time) && self.out_of_range.len() < RECORD_ERRORS_MAX {
             self.out_of_range.push((self.index, time));
         }
         self.index += 1;
     }
 
     /// Returns the maximum record timestamp, or an error if any record is invalid.
-    fn newest(self) -> Result<i64, Refused> {
+    fn newest(self) -> Result<i64, BatchRejection> {
         if !self.out_of_range.is_empty() {
             let (earliest, latest) = self.allowed.into_inner();
             let why = |(index, time): (i32, i64)| {
@@ -242,13 +242,13 @@ impl RecordChecks {
             };
             let records = self.out_of_range.into_iter().map(why).collect();
             let message = "One or more records have been rejected due to invalid timestamp";
-            return Err(Refused { records, ..Refused::new(ErrorCode::INVALID_TIMESTAMP, message) });
+            return Err(BatchRejection { records, ..BatchRejection::new(ErrorCode::INVALID_TIMESTAMP, message) });
         }
         if !self.without_key.is_empty() {
             let message = "Compacted topic cannot accept message without key in topic partition.";
             let text = Text::from(message);
             let records = self.without_key.into_iter().map(|index| (index, text.clone())).collect();
-            return Err(Refused { records, ..Refused::new(ErrorCode::INVALID_RECORD, message) });
+            return Err(BatchRejection { records, ..BatchRejection::new(ErrorCode::INVALID_RECORD, message) });
         }
         Ok(self.newest)
     }
@@ -264,7 +264,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
     /// Validates a batch as if it were the first one on its connection.
-    fn check(config: &TopicConfig, version: i16, bytes: Bytes, now: Timestamp) -> Result<Checked, Refused> {
+    fn check(config: &TopicConfig, version: i16, bytes: Bytes, now: Timestamp) -> Result<ValidatedBatch, BatchRejection> {
         super::check(config, version, bytes, now, &BatchSampler::default())
     }
 
@@ -301,11 +301,11 @@ mod tests {
     fn an_answer_names_so_many_records_at_most() {
         let compacted = config(&[("cleanup.policy", "compact")]);
         let mut builder = BatchBuilder::new(Compression::Gzip);
-        for _ in 0..RECORDS_NAMED_MAX + 10 {
+        for _ in 0..RECORD_ERRORS_MAX + 10 {
             builder.push(&NewRecord { timestamp: NOW.0, key: None, value: None, headers: &[] });
         }
         let refused = check(&compacted, 9, builder.build(), NOW).expect_err("no record has a key");
-        assert_eq!(refused.response(0).record_errors.len(), RECORDS_NAMED_MAX);
+        assert_eq!(refused.response(0).record_errors.len(), RECORD_ERRORS_MAX);
     }
 
     /// Builds a batch with the given record timestamps and with `max` as the header's max timestamp.

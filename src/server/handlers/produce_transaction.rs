@@ -7,7 +7,7 @@ use super::produce_check::failed;
 use crate::flaws::Flaw;
 use crate::ids::{PartitionId, ProducerIdentity};
 use crate::machine::transaction_state::{Admission, TransactionalProducer};
-use crate::machine::transactions::{Join, Partitions};
+use crate::machine::transactions::{AddPartitions, Partitions};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::produce::PartitionProduceResponse;
@@ -22,16 +22,16 @@ const V2_FROM: i16 = 12;
 
 /// The transaction verification results for a Produce request. Each partition has either the condition under which its leader accepts the batch, or an error.
 #[derive(Default)]
-pub(super) struct Admissions {
+pub(super) struct TransactionVerification {
     has_id: bool,
     /// The producer of the request's first transactional batch. All transactional batches must have the same producer.
     producer: Option<ProducerIdentity>,
     partitions: BTreeMap<PartitionId, Result<Admission, ErrorCode>>,
 }
 
-impl Admissions {
+impl TransactionVerification {
     /// Verifies the batches with the transaction coordinator. One call covers all partitions in which the transaction is not open yet.
-    pub(super) async fn ask(call: &Call, id: &Text, batches: Vec<(PartitionId, BatchHeader)>) -> Self {
+    pub(super) async fn verify(call: &Call, id: &Text, batches: Vec<(PartitionId, BatchHeader)>) -> Self {
         let Some(producer) = batches.first().map(|(_, header)| producer_of(header)) else {
             return Self { has_id: true, ..Self::default() };
         };
@@ -61,7 +61,7 @@ impl Admissions {
         }
 
         let joined =
-            context.transactions.join_anywhere(id, Join { producer, partitions, adds: is_v2, connection: None }).await;
+            context.transactions.join_anywhere(id, AddPartitions { producer, partitions, adds: is_v2, connection: None }).await;
         let joined = joined.map(|(number, lacking)| (number, BTreeSet::from_iter(lacking)));
         for replica in asked {
             // Read the producer state again after the coordinator responds: the marker of the previous transaction, or of this one, may have arrived in the meantime.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::machine::topic_config::{Kind, Source};
+use crate::machine::topic_config::{ConfigType, Source};
 use crate::metrics::report::{LAG_KEY, REPORT_KEY};
 use crate::protocol::messages::describe_configs::DescribeConfigsResourceResult;
 use crate::protocol::value::Text;
@@ -33,7 +33,7 @@ fn pieces(key: &Text, mut json: &str) -> Vec<DescribeConfigsResourceResult> {
             value: Some(piece.into()),
             read_only: true,
             config_source: Source::Default.code(),
-            config_type: Kind::String.code(),
+            config_type: ConfigType::String.code(),
             ..Default::default()
         });
         json = rest;

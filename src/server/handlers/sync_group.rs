@@ -1,7 +1,7 @@
 //! SyncGroup.
 
 use super::group;
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::machine::groups::classic::{MemberIdentity, SyncRequest};
 use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use crate::protocol::value::Text;
@@ -27,13 +27,13 @@ pub async fn handle(call: &Call, request: SyncGroupRequest, memory: &mut MemoryP
     // The response can take minutes, so free the frame now. Hold its memory permit until the coordinator has processed the copied data.
     drop(request);
     let held = std::mem::take(memory);
-    let asked = group::ask_as_member(call, &group_id, move |turn, ticket| {
+    let asked = group::call_coordinator_as_member(call, &group_id, move |turn, ticket| {
         let sync = SyncRequest { ticket, member, protocol_type, protocol_name, assignments };
         turn.shard.sync(turn.now, &id, sync, turn.out);
         drop(held);
     });
     match asked.await {
-        Ok(Answer::Sync(response)) => response,
+        Ok(GroupResponse::Sync(response)) => response,
         Ok(other) => panic!("unexpected coordinator response to SyncGroup: {other:?}"),
         Err(error_code) => SyncGroupResponse { error_code, ..Default::default() },
     }

@@ -1,7 +1,7 @@
 //! The view of a topic and its current partition state that Metadata and DescribeTopicPartitions report.
 
 use crate::ids::{BrokerId, PartitionId, PartitionIndex, Term, TopicId};
-use crate::machine::controller::{Controller, Topic};
+use crate::machine::controller::{ClusterMetadata, Topic};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 use crate::replica::set::HostedPartition;
@@ -16,7 +16,7 @@ pub(super) struct TopicView {
 }
 
 impl TopicView {
-    pub(super) fn of(controller: &Controller, topic: &Topic) -> Self {
+    pub(super) fn of(controller: &ClusterMetadata, topic: &Topic) -> Self {
         let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex);
         let partitions = indexes.map(|index| {
             let told = controller.reported_replicas(PartitionId { topic: topic.id, partition: index });
@@ -58,7 +58,7 @@ pub(super) fn partition(context: &Context, topic: TopicId, index: PartitionIndex
     let isr = if in_sync.is_empty() { replicas.to_vec() } else { in_sync };
 
     // Read `was_led` before the leader, so that a first leader elected between the two reads is not mistaken for a lost leader. A sole local replica claims leadership shortly before it can serve, so that claim is ignored too.
-    let was_led = context.node.was_led(id) && !(replicas == [context.broker.0] && context.node.leader(id).is_some());
+    let was_led = context.node.has_seen_leader(id) && !(replicas == [context.broker.0] && context.node.leader(id).is_some());
     match context.leader(id) {
         Some((leader, term)) => PartitionView {
             error_code: ErrorCode::NONE,

@@ -4,15 +4,15 @@ use tokio::time::Instant;
 
 use super::add_offsets_to_txn::partition_of_group;
 use super::group;
-use super::offset_commit::{Offsets, check_all, refuse_all};
+use super::offset_commit::{Offsets, check_all, reject_all};
 use crate::flaws::Flaw;
 use crate::ids::ProducerIdentity;
 use crate::machine::access::Operation;
-use crate::machine::groups::Answer;
+use crate::machine::groups::GroupResponse;
 use crate::machine::groups::classic::MemberIdentity;
-use crate::machine::groups::offsets::Commit;
-use crate::machine::groups::transactional::Verified;
-use crate::machine::transactions::Join;
+use crate::machine::groups::offsets::OffsetCommit;
+use crate::machine::groups::transactional::VerifiedTransaction;
+use crate::machine::transactions::AddPartitions;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use crate::protocol::messages::txn_offset_commit::{
@@ -38,7 +38,7 @@ pub async fn handle(call: &Call, mut request: TxnOffsetCommitRequest) -> TxnOffs
     let allowed = call.check_transaction(Operation::Write, &request.transactional_id);
     let (offsets, checked) = match allowed.and_then(|()| call.check_group(Operation::Read, &request.group_id)) {
         Ok(()) => check_all(call, &asked, call.version() >= IDS_FROM, -1).await,
-        Err(code) => (Vec::new(), refuse_all(&asked, code)),
+        Err(code) => (Vec::new(), reject_all(&asked, code)),
     };
     let code =
         match if offsets.is_empty() { ErrorCode::NONE } else { group::code(commit(call, &request, offsets).await) } {
@@ -68,13 +68,13 @@ fn plain(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
     OffsetCommitRequestTopic { name: topic.name, topic_id: topic.topic_id, partitions: partitions.collect() }
 }
 
-async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets) -> Result<Answer, ErrorCode> {
+async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets) -> Result<GroupResponse, ErrorCode> {
     if request.group_id.is_empty() {
         return Err(ErrorCode::INVALID_GROUP_ID);
     }
     let partitions = partition_of_group(call, &request.group_id).ok_or(ErrorCode::NOT_COORDINATOR)?;
     let producer = ProducerIdentity::new(request.producer_id, request.producer_epoch);
-    let join = Join { producer, partitions, adds: call.version() >= V2_FROM, connection: None };
+    let join = AddPartitions { producer, partitions, adds: call.version() >= V2_FROM, connection: None };
     let asked_at = Instant::now();
     let number = match call.context.transactions.join_anywhere(&request.transactional_id, join).await {
         Ok((number, lacking)) if lacking.is_empty() => number,
@@ -91,8 +91,8 @@ async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets)
     };
     let (id, knows_member_epochs, flaws) =
         (request.group_id.detached(), call.version() >= IDS_FROM, call.context.node.flaws());
-    let asked = group::ask(call, &request.group_id, false, move |turn, ticket| {
-        let commit = Commit { ticket, member, offsets, knows_member_epochs };
+    let asked = group::call_coordinator(call, &request.group_id, false, move |turn, ticket| {
+        let commit = OffsetCommit { ticket, member, offsets, knows_member_epochs };
         if flaws.has(Flaw::OffsetsBeforeCommit) {
             return turn.shard.commit_offsets(turn.now, &id, commit, turn.out);
         }
@@ -101,7 +101,7 @@ async fn commit(call: &Call, request: &TxnOffsetCommitRequest, offsets: Offsets)
             turn.now,
             &id,
             commit,
-            Verified { producer: producer.id, number, age_ms },
+            VerifiedTransaction { producer: producer.id, number, age_ms },
             turn.out,
         );
     });

@@ -1,9 +1,9 @@
 //! UnregisterBroker: removes a broker from the cluster, once it holds no replicas.
 
-use super::alter::{self, change_failed, denied, refused};
+use super::alter::{self, change_failed, denied, controller_error};
 use crate::ids::BrokerId;
 use crate::machine::access::Operation;
-use crate::machine::controller::Controller;
+use crate::machine::controller::ClusterMetadata;
 use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use crate::server::call::Call;
 
@@ -14,8 +14,8 @@ pub async fn handle(call: &Call, request: UnregisterBrokerRequest) -> Unregister
     }
     let broker = BrokerId(request.broker_id);
     let is_alive = call.context.is_alive(broker);
-    let decide = |controller: &Controller| {
-        let record = controller.decide_remove_broker(broker, is_alive).map_err(refused)?;
+    let decide = |controller: &ClusterMetadata| {
+        let record = controller.decide_remove_broker(broker, is_alive).map_err(controller_error)?;
         Ok((vec![record], ()))
     };
     let (error_code, error_message) =

@@ -3,7 +3,7 @@
 use super::alter::denied;
 use super::api_versions::{Feature, LEVEL_FEATURE, TRANSACTION_FEATURE, features};
 use crate::machine::access::Operation;
-use crate::machine::controller::{Controller, Level};
+use crate::machine::controller::{ClusterMetadata, ClusterVersion};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::update_features::{FeatureUpdateKey, UpdatableFeatureResult};
 use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -12,21 +12,21 @@ use crate::server::call::Call;
 /// Handles one UpdateFeatures request. Either all updates are applied or none.
 pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     if let Err((code, why)) = call.check_cluster(Operation::Alter).map_err(denied) {
-        return refused(code, why);
+        return error_response(code, why);
     }
 
-    let known = features(call.context.controller.read(Controller::level), call.context.transaction_rules.version);
+    let known = features(call.context.controller.read(ClusterMetadata::cluster_version), call.context.transaction_rules.version);
     let mut wanted = None;
     for update in &request.feature_updates {
         match check(&known, update) {
             Ok(level) => wanted = level.or(wanted),
-            Err(why) => return refused(ErrorCode::INVALID_UPDATE_VERSION, why),
+            Err(why) => return error_response(ErrorCode::INVALID_UPDATE_VERSION, why),
         }
     }
     if let Some(level) = wanted
         && let Err(why) = call.context.upgrade.upgrade(level, request.validate_only).await
     {
-        return refused(ErrorCode::FEATURE_UPDATE_FAILED, why);
+        return error_response(ErrorCode::FEATURE_UPDATE_FAILED, why);
     }
 
     let done = |update: FeatureUpdateKey| UpdatableFeatureResult {
@@ -38,12 +38,12 @@ pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeatur
     UpdateFeaturesResponse { results: request.feature_updates.into_iter().map(done).collect(), ..Default::default() }
 }
 
-fn refused(error_code: ErrorCode, why: String) -> UpdateFeaturesResponse {
+fn error_response(error_code: ErrorCode, why: String) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse { error_code, error_message: Some(why.as_str().into()), ..Default::default() }
 }
 
 /// Validates a feature update. Returns the requested cluster version, or `None` if the update changes nothing.
-fn check(known: &[Feature], update: &FeatureUpdateKey) -> Result<Option<Level>, String> {
+fn check(known: &[Feature], update: &FeatureUpdateKey) -> Result<Option<ClusterVersion>, String> {
     let (name, to) = (&*update.feature, update.max_version_level);
     let Some(feature) = known.iter().find(|feature| feature.name == name) else {
         return Err(format!("Unknown feature {name}."));
@@ -51,7 +51,7 @@ fn check(known: &[Feature], update: &FeatureUpdateKey) -> Result<Option<Level>, 
     let now = feature.now;
     match u32::try_from(to) {
         _ if to == now => Ok(None),
-        Ok(level) if name == LEVEL_FEATURE && (now..=feature.highest).contains(&to) => Ok(Some(Level(level))),
+        Ok(level) if name == LEVEL_FEATURE && (now..=feature.highest).contains(&to) => Ok(Some(ClusterVersion(level))),
         _ if name == LEVEL_FEATURE && to < now => Err(format!("{name} is {now} and cannot be downgraded.")),
         _ if name == LEVEL_FEATURE => Err(format!("This version of Ottla supports {name} up to {}.", feature.highest)),
         _ if name == TRANSACTION_FEATURE && now == 0 => Err(format!("To enable {name}, run `ottla cluster upgrade`.")),

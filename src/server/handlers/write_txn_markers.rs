@@ -2,7 +2,7 @@
 //!
 //! Coordinators send their markers over the inter-broker port, so this handler serves only clients. It rejects commit markers, which could expose aborted records. It also rejects an abort marker for a transaction that the coordinator will still complete, because a later commit would then be partial.
 
-use super::describe_producers::led;
+use super::describe_producers::leader_replica;
 use crate::ids::ProducerIdentity;
 use crate::machine::access::Operation;
 use crate::machine::transaction_state::Admission;
@@ -48,7 +48,7 @@ pub async fn handle(call: &Call, request: WriteTxnMarkersRequest) -> WriteTxnMar
 }
 
 async fn abort(call: &Call, topic: &str, index: i32, marker: Marker) -> Result<(), ErrorCode> {
-    let replica = led(call, topic, index)?;
+    let replica = leader_replica(call, topic, index)?;
     if marker.commits {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }

@@ -400,12 +400,12 @@ impl<'a> FaultInjector<'a> {
     fn blink(&mut self, sim: &mut turmoil::Sim<'_>, broker: usize) {
         let world = &self.room.brokers[broker];
         self.struck.unsynced += replicas::unsynced(world);
-        world.disk().set_merciless(true);
+        world.disk().set_lose_all_unsynced(true);
         world.disk().cut_power_now();
         self.end_life(sim, broker, ProcessEnd::Power);
         // The disk is fast again too, so that the broker is back before its peers miss it.
         self.room.brokers[broker].slow_down(None);
-        self.room.brokers[broker].disk().set_merciless(false);
+        self.room.brokers[broker].disk().set_lose_all_unsynced(false);
         self.start_again(sim, broker);
     }
 

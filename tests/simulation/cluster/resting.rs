@@ -25,7 +25,7 @@ fn rests_soon(seed: u64) -> Tuning {
 }
 
 fn resting(stage: &ClientContext) -> Vec<bool> {
-    stage.of_replicas(|replica| replica.group().is_resting())
+    stage.of_replicas(|replica| replica.group().is_hibernating())
 }
 
 async fn until_at_rest(stage: &ClientContext, replicas: usize) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla::broker::Tuning;
 use ottla::config::{Config, HostPort};
-use ottla::coordinator::Tamper;
+use ottla::coordinator::CoordinatorFaultHook;
 use ottla::ids::BrokerId;
 use ottla::machine::groups::shard::GroupShard;
 
@@ -91,7 +91,7 @@ fn configure(config: &mut Config, broker: usize) {
 
 impl SimCluster {
     /// Creates brokers with empty disks, and the seed's tuning.
-    pub fn new(seed: u64, adjust: fn(&mut Config), tamper: Option<Arc<dyn Tamper<GroupShard>>>) -> Self {
+    pub fn new(seed: u64, adjust: fn(&mut Config), tamper: Option<Arc<dyn CoordinatorFaultHook<GroupShard>>>) -> Self {
         let wires = Links::default();
         let broker = |broker: usize| {
             let own = seed.wrapping_mul(0x2545_f491_4f6c_dd1d).wrapping_add(broker as u64);

@@ -78,7 +78,7 @@ async fn flip(stage: ClientContext, mut turn: u64, role: usize, in_head: bool) {
     whole(&stage).await;
     let before = stage.of_replicas(|replica| replica.group().me());
     let broker = &stage.cluster.brokers[Roles::new(stage.serving().expect("it was written to"), None).broker(role)];
-    broker.disk().set_merciless(true);
+    broker.disk().set_lose_all_unsynced(true);
     stage.cluster.begin();
     until("the power is cut", || broker.running().is_none()).await;
     let disk = broker.disk();

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ottla::coordinator::Tamper;
+use ottla::coordinator::CoordinatorFaultHook;
 use ottla::ids::PartitionId;
 use ottla::machine::groups::consumer::record::{CurrentValue, MemberValue, decode, record};
-use ottla::machine::groups::record::{GroupValue, Key, Part, Phase, Record, decode_key};
+use ottla::machine::groups::record::{GroupValue, Key, GroupPart, Phase, Record, decode_key};
 use ottla::machine::groups::shard::GroupShard;
-use ottla::machine::groups::{Answer, Effects, Ticket};
+use ottla::machine::groups::{GroupResponse, Effects, Ticket};
 use ottla::machine::last_values::LastValues;
 use ottla::protocol::messages::{
     ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest, SyncGroupRequest,
@@ -135,9 +135,9 @@ impl CoordinatorProxy {
 }
 
 impl CoordinatorProxy {
-    fn note_epochs(&self, answers: &[(Ticket, Answer)]) {
+    fn note_epochs(&self, answers: &[(Ticket, GroupResponse)]) {
         for (_, answer) in answers {
-            if let Answer::Heartbeat(told) = answer
+            if let GroupResponse::Heartbeat(told) = answer
                 && let Some(member) = told.member_id.as_ref().filter(|_| told.member_epoch > 0)
             {
                 lock(&self.newest).insert(member.to_string(), told.member_epoch);
@@ -158,7 +158,7 @@ fn ignore_instance(request: &mut dyn Any) {
     }
 }
 
-impl Tamper<GroupShard> for CoordinatorProxy {
+impl CoordinatorFaultHook<GroupShard> for CoordinatorProxy {
     fn loads(&self, id: PartitionId, committed: &LastValues) -> Option<LastValues> {
         match self.bug? {
             Bug::PhaseForgotten => Some(with_groups(committed, |group| group.phase = 0)),
@@ -171,7 +171,7 @@ impl Tamper<GroupShard> for CoordinatorProxy {
         }
     }
 
-    fn decided(&self, out: &mut Effects) -> Vec<(Ticket, Answer)> {
+    fn decided(&self, out: &mut Effects) -> Vec<(Ticket, GroupResponse)> {
         match self.bug {
             Some(Bug::AnsweredFirst) => return std::mem::take(&mut out.answers),
             Some(Bug::LastRecordLeftOut) if out.records.len() > 1 => drop(out.records.pop()),
@@ -182,7 +182,7 @@ impl Tamper<GroupShard> for CoordinatorProxy {
             Some(Bug::EpochNotStored) => out.records.retain(|record| !is_later_epoch(record)),
             Some(Bug::TargetNotStored) => {
                 out.records.retain(|record| {
-                    record.value.is_none() || !matches!(part_of(&record.key), Some((_, Part::Target(_))))
+                    record.value.is_none() || !matches!(part_of(&record.key), Some((_, GroupPart::Target(_))))
                 });
             }
             Some(Bug::EpochNotChecked) => self.note_epochs(&out.answers),
@@ -197,10 +197,10 @@ impl Tamper<GroupShard> for CoordinatorProxy {
     }
 }
 
-fn tell_one_share(answers: &mut [(Ticket, Answer)]) {
+fn tell_one_share(answers: &mut [(Ticket, GroupResponse)]) {
     let mut one = None;
     for (_, answer) in answers {
-        if let Answer::Sync(sync) = answer
+        if let GroupResponse::Sync(sync) = answer
             && !sync.assignment.is_empty()
         {
             sync.assignment = one.get_or_insert_with(|| sync.assignment.clone()).clone();
@@ -229,7 +229,7 @@ fn with_groups(values: &LastValues, change: impl Fn(&mut GroupValue)) -> LastVal
 }
 
 /// Returns the consumer group, and its part, that a record is about.
-fn part_of(key: &[u8]) -> Option<(Text, Part)> {
+fn part_of(key: &[u8]) -> Option<(Text, GroupPart)> {
     match decode_key(key) {
         Ok(Key::Consumer { group, part }) => Some((group, part)),
         _ => None,
@@ -238,13 +238,13 @@ fn part_of(key: &[u8]) -> Option<(Text, Part)> {
 
 /// Returns whether this record stores an epoch of a member that had another before.
 fn is_later_epoch(record: &Record) -> bool {
-    let is_current = matches!(part_of(&record.key), Some((_, Part::Current(_))));
+    let is_current = matches!(part_of(&record.key), Some((_, GroupPart::Current(_))));
     let value = record.value.as_ref().filter(|_| is_current).and_then(|value| decode::<CurrentValue>(value).ok());
     value.is_some_and(|value| value.previous_epoch > 0)
 }
 
 /// Returns the same values, with the records that `change` returns in place of the old ones.
-fn with_parts(values: &LastValues, change: impl Fn(&Text, &Part, &[u8]) -> Option<Record>) -> LastValues {
+fn with_parts(values: &LastValues, change: impl Fn(&Text, &GroupPart, &[u8]) -> Option<Record>) -> LastValues {
     let mut changed = values.clone();
     for (key, value) in values.with_prefix(&[]) {
         if let Some((group, part)) = part_of(key)
@@ -258,7 +258,7 @@ fn with_parts(values: &LastValues, change: impl Fn(&Text, &Part, &[u8]) -> Optio
 
 fn without_instances(values: &LastValues) -> LastValues {
     with_parts(values, |group, part, value| {
-        let mut says: MemberValue = decode(value).ok().filter(|_| matches!(part, Part::Member(_)))?;
+        let mut says: MemberValue = decode(value).ok().filter(|_| matches!(part, GroupPart::Member(_)))?;
         says.instance_id = None;
         Some(record(group, part, &says))
     })
@@ -266,7 +266,7 @@ fn without_instances(values: &LastValues) -> LastValues {
 
 fn without_revocations(values: &LastValues) -> LastValues {
     with_parts(values, |group, part, value| {
-        let mut current: CurrentValue = decode(value).ok().filter(|_| matches!(part, Part::Current(_)))?;
+        let mut current: CurrentValue = decode(value).ok().filter(|_| matches!(part, GroupPart::Current(_)))?;
         current.revoking.clear();
         Some(record(group, part, &current))
     })

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::member::{self, Member, is_retriable};
 use crate::cli::bench::meter::{histogram, record};
 use crate::cli::bench::process as proc;
-use crate::cli::bench::setup::{Topic, runtime};
+use crate::cli::bench::setup::{TopicArgs, runtime};
 use crate::cli::client::{Client, Connection, Endpoint};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_text, seconds};
 use crate::cli::value;
@@ -24,13 +24,13 @@ use crate::protocol::value::Text;
 use crate::sync::Mutex;
 
 /// The number of connections opened concurrently.
-const OPENING: usize = 128;
+const CONCURRENT_CONNECTS: usize = 128;
 /// The heartbeat interval of the large group's members, which is the default of Kafka clients.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 /// The heartbeat interval of the members whose latency is measured.
 const WATCHED_HEARTBEAT: Duration = Duration::from_millis(5);
 /// The interval for polling the group's state.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The state of a group without members.
 const EMPTY: &str = "Empty";
 
@@ -40,7 +40,7 @@ const EMPTY: &str = "Empty";
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    topic: Topic,
+    topic: TopicArgs,
     /// The number of members, each with its own connection.
     #[arg(long, default_value_t = 1000, value_parser = value::number(1, 100_000_u32))]
     members: u32,
@@ -78,7 +78,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let watched = [("same_coordinator", group("BB")), ("other_coordinator", group("Ab"))];
     let member = |group: &str| Member::new(group, &topic, args.session);
     let watchers = watched.map(|(what, group)| (what, Watcher::start(&broker, member(&group), args.patience)));
-    let told = runtime()?.block_on(crowd(args, &broker, &member(&group("Aa")), &watchers));
+    let told = runtime()?.block_on(run_large_group(args, &broker, &member(&group("Aa")), &watchers));
 
     let mut times = serde_json::Map::new();
     for (what, watcher) in watchers {
@@ -99,14 +99,14 @@ async fn coordinator(client: &mut Client, group: &str) -> Result<Endpoint, Failu
 
 /// The state shared by all members of the large group.
 #[derive(Debug, Default)]
-struct Crowd {
+struct LargeGroup {
     /// The number of members that have an assignment, by generation.
     settled: Mutex<BTreeMap<i32, u32>>,
     joins: std::sync::atomic::AtomicU64,
     stop: AtomicBool,
 }
 
-impl Crowd {
+impl LargeGroup {
     /// Returns the number of members that have an assignment in the latest generation.
     fn settled(&self) -> u32 {
         self.settled.lock().last_key_value().map_or(0, |(_, count)| *count)
@@ -119,7 +119,7 @@ impl Crowd {
 
 type Watchers = [(&'static str, Watcher); 2];
 
-async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watchers) -> Result<Value, Failure> {
+async fn run_large_group(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watchers) -> Result<Value, Failure> {
     let memory = || args.broker_pid.map(|pid| proc::rss_anon(pid).map(|bytes| bytes / 1_000_000));
     let memory =
         || memory().transpose().map_err(|source| Failure::Io { what: "reading process statistics from /proc", source });
@@ -136,10 +136,10 @@ async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watch
 
     phase("joining");
     let (began, cpu_before) = (Instant::now(), cpu()?);
-    let crowd = Arc::new(Crowd::default());
+    let crowd = Arc::new(LargeGroup::default());
     let mut tasks = JoinSet::new();
     for connection in connections {
-        tasks.spawn(stay(connection, member.clone(), Arc::clone(&crowd), args.patience));
+        tasks.spawn(run_member(connection, member.clone(), Arc::clone(&crowd), args.patience));
     }
     while crowd.settled() < args.members {
         if began.elapsed() > args.patience {
@@ -149,7 +149,7 @@ async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watch
         if let Some(ended) = tasks.try_join_next() {
             ended.map_err(|error| Failure::Usage(format!("a member's task ended: {error}")))??;
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     let join_seconds = began.elapsed().as_secs_f64();
     let (joined, cpu_joined) = (memory()?, cpu()?);
@@ -186,7 +186,7 @@ async fn crowd(args: &Args, broker: &Endpoint, member: &Member, watchers: &Watch
 async fn connect(args: &Args, broker: &Endpoint) -> Result<Vec<Connection>, Failure> {
     let mut connections = Vec::with_capacity(args.members as usize);
     while connections.len() < args.members as usize {
-        let count = OPENING.min(args.members as usize - connections.len());
+        let count = CONCURRENT_CONNECTS.min(args.members as usize - connections.len());
         let opened = futures::future::join_all((0..count).map(|_| Connection::open(broker, args.connect.timeout)));
         for connection in opened.await {
             connections.push(connection?);
@@ -195,10 +195,10 @@ async fn connect(args: &Args, broker: &Endpoint) -> Result<Vec<Connection>, Fail
     Ok(connections)
 }
 
-async fn stay(
+async fn run_member(
     mut connection: Connection,
     mut member: Member,
-    crowd: Arc<Crowd>,
+    crowd: Arc<LargeGroup>,
     patience: Duration,
 ) -> Result<(), Failure> {
     while !crowd.stop.load(Ordering::Relaxed) {
@@ -210,7 +210,7 @@ async fn stay(
         }
         if !code.is_error() {
             *crowd.settled.lock().entry(member.generation).or_default() += 1;
-            code = beat(&mut connection, &member, &crowd, patience).await?;
+            code = send_heartbeats(&mut connection, &member, &crowd, patience).await?;
         }
         if code.is_error() && !is_retriable(code) {
             return Err(member.refused("a request", code).into());
@@ -220,10 +220,10 @@ async fn stay(
 }
 
 /// Sends heartbeats until the coordinator returns an error or the benchmark stops.
-async fn beat(
+async fn send_heartbeats(
     connection: &mut Connection,
     member: &Member,
-    crowd: &Crowd,
+    crowd: &LargeGroup,
     patience: Duration,
 ) -> Result<ErrorCode, Failure> {
     while !crowd.stop.load(Ordering::Relaxed) {
@@ -249,7 +249,7 @@ async fn until_empty(args: &Args, broker: &Endpoint, group: &str) -> Result<(), 
         if Instant::now() > until {
             return Err(Failure::Data { what: format!("group {group}"), problem: format!("the state is still {state}") });
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -302,7 +302,7 @@ async fn watch(
     stop: &AtomicBool,
 ) -> Result<Times, Failure> {
     let mut connection = Connection::open(broker, patience).await?;
-    member.enter(&mut connection, patience).await?;
+    member.join_and_sync(&mut connection, patience).await?;
     let (mut times, mut due) = (Times::new(), Instant::now());
     while !stop.load(Ordering::Relaxed) {
         sleep_until(due).await;

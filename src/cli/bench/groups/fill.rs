@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::member::{self, Member, committed, is_retriable};
-use super::shares::{Share, check_offsets, shares};
-use crate::cli::bench::setup::{Topic, runtime};
+use super::member::{self, Member, commit_error, is_retriable};
+use super::shares::{GroupAssignment, check_offsets, assign_groups};
+use crate::cli::bench::setup::{TopicArgs, runtime};
 use crate::cli::client::{Connection, RETRY_PAUSE};
 use crate::cli::connect::{Connect, Failure, Format, print_json, print_text};
 use crate::cli::value;
@@ -25,7 +25,7 @@ const SESSION: Duration = Duration::from_secs(1800);
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    topic: Topic,
+    topic: TopicArgs,
     /// The number of groups.
     #[arg(long, default_value_t = 10_000, value_parser = value::number(1, 1_000_000_u32))]
     groups: u32,
@@ -71,7 +71,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             check: args.check,
             patience: args.connect.timeout,
         };
-        let shares = shares(&mut client, &args.prefix, args.groups, args.connections).await?;
+        let shares = assign_groups(&mut client, &args.prefix, args.groups, args.connections).await?;
 
         let began = Instant::now();
         let mut tasks = JoinSet::new();
@@ -98,7 +98,7 @@ fn offset(group: u32, partition: u32) -> i64 {
     i64::from(group) * 100_000 + i64::from(partition)
 }
 
-async fn drive(share: Share, settings: Settings) -> Result<(), Failure> {
+async fn drive(share: GroupAssignment, settings: Settings) -> Result<(), Failure> {
     let mut connection = Connection::open(&share.broker, settings.patience).await?;
     if settings.check {
         check(&mut connection, &share, &settings).await
@@ -107,26 +107,26 @@ async fn drive(share: Share, settings: Settings) -> Result<(), Failure> {
     }
 }
 
-async fn fill(connection: &mut Connection, share: &Share, settings: &Settings) -> Result<(), Failure> {
+async fn fill(connection: &mut Connection, share: &GroupAssignment, settings: &Settings) -> Result<(), Failure> {
     let (mut under_way, mut again) = (VecDeque::new(), Vec::new());
     for (number, group) in &share.groups {
         let mut member = Member::new(group, &settings.topic, SESSION);
         if settings.members {
-            taken(connection, &mut under_way, &mut again, 1, settings).await?;
-            member.enter(connection, settings.patience).await?;
+            drain_responses(connection, &mut under_way, &mut again, 1, settings).await?;
+            member.join_and_sync(connection, settings.patience).await?;
         }
         connection.send(&commit(&member, *number, settings)).await?;
         under_way.push_back((*number, member));
-        taken(connection, &mut under_way, &mut again, IN_FLIGHT, settings).await?;
+        drain_responses(connection, &mut under_way, &mut again, IN_FLIGHT, settings).await?;
     }
-    taken(connection, &mut under_way, &mut again, 1, settings).await?;
+    drain_responses(connection, &mut under_way, &mut again, 1, settings).await?;
 
     // Retry the commits whose coordinator was not ready yet.
     for (number, member) in again {
         let until = Instant::now() + settings.patience;
         loop {
             let response = connection.call(&commit(&member, number, settings), settings.patience).await?;
-            match committed(&response) {
+            match commit_error(&response) {
                 ErrorCode::NONE => break,
                 code if is_retriable(code) && Instant::now() < until => tokio::time::sleep(RETRY_PAUSE).await,
                 code => return Err(member.refused("OffsetCommit", code).into()),
@@ -141,7 +141,7 @@ fn commit(member: &Member, number: u32, settings: &Settings) -> OffsetCommitRequ
 }
 
 /// Receives responses until the number of in-flight requests is below `fewer`. Commits with a retriable error are added to `again`.
-async fn taken(
+async fn drain_responses(
     connection: &mut Connection,
     under_way: &mut VecDeque<(u32, Member)>,
     again: &mut Vec<(u32, Member)>,
@@ -151,7 +151,7 @@ async fn taken(
     while under_way.len() >= fewer
         && let Some((number, member)) = under_way.pop_front()
     {
-        match committed(&connection.receive::<OffsetCommitRequest>(settings.patience).await?) {
+        match commit_error(&connection.receive::<OffsetCommitRequest>(settings.patience).await?) {
             ErrorCode::NONE => {}
             code if is_retriable(code) => again.push((number, member)),
             code => return Err(member.refused("OffsetCommit", code).into()),
@@ -160,7 +160,7 @@ async fn taken(
     Ok(())
 }
 
-async fn check(connection: &mut Connection, share: &Share, settings: &Settings) -> Result<(), Failure> {
+async fn check(connection: &mut Connection, share: &GroupAssignment, settings: &Settings) -> Result<(), Failure> {
     for (number, group) in &share.groups {
         let request = OffsetFetchRequest {
             groups: vec![OffsetFetchRequestGroup {

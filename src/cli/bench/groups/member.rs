@@ -50,10 +50,10 @@ impl Member {
     }
 
     /// Joins the group and fetches this member's assignment. Retries retriable errors.
-    pub(super) async fn enter(&mut self, connection: &mut Connection, patience: Duration) -> Result<(), Failed> {
+    pub(super) async fn join_and_sync(&mut self, connection: &mut Connection, patience: Duration) -> Result<(), MemberError> {
         let until = Instant::now() + patience;
         loop {
-            match self.try_enter(connection, patience).await? {
+            match self.try_join_and_sync(connection, patience).await? {
                 ErrorCode::NONE => return Ok(()),
                 code if is_retriable(code) && Instant::now() < until => sleep(RETRY_PAUSE).await,
                 code => return Err(self.refused("JoinGroup", code)),
@@ -61,7 +61,7 @@ impl Member {
         }
     }
 
-    async fn try_enter(&mut self, connection: &mut Connection, patience: Duration) -> Result<ErrorCode, Failed> {
+    async fn try_join_and_sync(&mut self, connection: &mut Connection, patience: Duration) -> Result<ErrorCode, MemberError> {
         let joined = self.join(connection, patience).await?;
         if joined.error_code.is_error() {
             return Ok(joined.error_code);
@@ -74,7 +74,7 @@ impl Member {
         &mut self,
         connection: &mut Connection,
         patience: Duration,
-    ) -> Result<JoinGroupResponse, Failed> {
+    ) -> Result<JoinGroupResponse, MemberError> {
         let ms = i32::try_from(self.session.as_millis()).unwrap_or(i32::MAX);
         loop {
             let request = JoinGroupRequest {
@@ -108,8 +108,8 @@ impl Member {
         connection: &mut Connection,
         joined: &JoinGroupResponse,
         patience: Duration,
-    ) -> Result<ErrorCode, Failed> {
-        let share = |(at, member_id)| SyncGroupRequestAssignment { member_id, assignment: self.share(at) };
+    ) -> Result<ErrorCode, MemberError> {
+        let share = |(at, member_id)| SyncGroupRequestAssignment { member_id, assignment: self.encode_assignment(at) };
         let assignments = joined.members.iter().map(|member| member.member_id.clone());
         let request = SyncGroupRequest {
             group_id: self.group.clone(),
@@ -127,7 +127,7 @@ impl Member {
         Subscription { topics: vec![self.topic.name.clone()], ..Subscription::default() }.encode(0)
     }
 
-    fn share(&self, partition: i32) -> Bytes {
+    fn encode_assignment(&self, partition: i32) -> Bytes {
         let topics = vec![TopicPartitions { topic: self.topic.name.clone(), partitions: vec![partition] }];
         Assignment { topics, user_data: None }.encode(0)
     }
@@ -159,22 +159,22 @@ impl Member {
         }
     }
 
-    pub(super) async fn leave(&mut self, connection: &mut Connection, patience: Duration) -> Result<(), Failed> {
+    pub(super) async fn leave(&mut self, connection: &mut Connection, patience: Duration) -> Result<(), MemberError> {
         let members = vec![MemberIdentity { member_id: std::mem::take(&mut self.id), ..MemberIdentity::default() }];
         let request = LeaveGroupRequest { group_id: self.group.clone(), members, ..LeaveGroupRequest::default() };
         connection.call(&request, patience).await?;
         Ok(())
     }
 
-    pub(super) fn refused(&self, api: &str, code: ErrorCode) -> Failed {
+    pub(super) fn refused(&self, api: &str, code: ErrorCode) -> MemberError {
         ClientError::Refused { what: format!("{api} of group {}", self.group), code, message: None }
     }
 }
 
-pub(super) type Failed = ClientError;
+pub(super) type MemberError = ClientError;
 
 /// Returns the first error code in an OffsetCommit response.
-pub(super) fn committed(response: &OffsetCommitResponse) -> ErrorCode {
+pub(super) fn commit_error(response: &OffsetCommitResponse) -> ErrorCode {
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
     codes.into_iter().find(|code| code.is_error()).unwrap_or(ErrorCode::NONE)
 }

@@ -40,9 +40,9 @@ enum Command {
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     match &args.command {
-        Command::Commit(args) => rate::run(rate::Load::Commit, args),
-        Command::Heartbeat(args) => rate::run(rate::Load::Heartbeat, args),
-        Command::Join(args) => rate::run(rate::Load::Join, args),
+        Command::Commit(args) => rate::run(rate::Workload::Commit, args),
+        Command::Heartbeat(args) => rate::run(rate::Workload::Heartbeat, args),
+        Command::Join(args) => rate::run(rate::Workload::Join, args),
         Command::Fill(args) => fill::run(args),
         Command::Crowd(args) => crowd::run(args),
     }

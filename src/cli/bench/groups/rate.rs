@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use super::member::{self, Member, committed};
-use super::shares::{Share, check_offsets, shares};
-use crate::cli::bench::meter::{Meter, Timing, histogram, record, watch};
+use super::member::{self, Member, commit_error};
+use super::shares::{GroupAssignment, check_offsets, assign_groups};
+use crate::cli::bench::meter::{Meter, TimingArgs, histogram, record, watch};
 use crate::cli::bench::produce::seed;
-use crate::cli::bench::setup::{Topic, runtime, start, threads};
+use crate::cli::bench::setup::{TopicArgs, runtime, start, threads};
 use crate::cli::client::{Connection, Endpoint};
 use crate::cli::connect::{Connect, Failure};
 use crate::cli::value;
@@ -22,16 +22,16 @@ use crate::protocol::wire::Request;
 const SESSION: Duration = Duration::from_secs(300);
 
 /// The number of members that join concurrently.
-const ENTERING: usize = 256;
+const CONCURRENT_JOINS: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Load {
+pub(super) enum Workload {
     Commit,
     Heartbeat,
     Join,
 }
 
-impl Load {
+impl Workload {
     fn name(self) -> &'static str {
         match self {
             Self::Commit => "commit",
@@ -45,7 +45,7 @@ impl Load {
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    topic: Topic,
+    topic: TopicArgs,
     /// The number of groups, each with one member.
     #[arg(long, default_value_t = 256, value_parser = value::number(1, 1_000_000_u32))]
     groups: u32,
@@ -62,22 +62,22 @@ pub struct Args {
     #[arg(long, value_parser = value::number(1, usize::MAX))]
     threads: Option<usize>,
     #[command(flatten)]
-    timing: Timing,
+    timing: TimingArgs,
     #[command(flatten)]
     connect: Connect,
 }
 
 struct Job {
-    share: Share,
+    share: GroupAssignment,
     members: Vec<Member>,
-    load: Load,
+    load: Workload,
     in_flight: usize,
     offsets: i64,
     patience: Duration,
     meter: Arc<Meter>,
 }
 
-pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
+pub(super) fn run(load: Workload, args: &Args) -> Result<(), Failure> {
     check_offsets(args.offsets, &args.topic)?;
 
     // Use new groups for each run, so that state left by earlier runs does not affect the result.
@@ -86,14 +86,14 @@ pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
         let mut client = args.connect.client().await?;
         let topic = member::Topic::of(&args.topic.ready(&mut client).await?);
         let mut entered = Vec::new();
-        for share in shares(&mut client, &prefix, args.groups, args.connections).await? {
+        for share in assign_groups(&mut client, &prefix, args.groups, args.connections).await? {
             let members: Vec<Member> =
                 share.groups.iter().map(|(_, group)| Member::new(group, &topic, SESSION)).collect();
             entered.push((share, members));
         }
         // Join before the measurement starts, because a broker delays the first rebalance of a group.
-        if load != Load::Join {
-            enter(&mut entered, args.connect.timeout).await?;
+        if load != Workload::Join {
+            join_members(&mut entered, args.connect.timeout).await?;
         }
         Ok::<_, Failure>(entered)
     })?;
@@ -121,15 +121,15 @@ pub(super) fn run(load: Load, args: &Args) -> Result<(), Failure> {
 }
 
 /// Joins all members to their groups concurrently, each over a temporary connection. The benchmark itself can use other connections.
-async fn enter(shares: &mut [(Share, Vec<Member>)], patience: Duration) -> Result<(), Failure> {
+async fn join_members(shares: &mut [(GroupAssignment, Vec<Member>)], patience: Duration) -> Result<(), Failure> {
     let mut all: Vec<(Endpoint, &mut Member)> = Vec::new();
     for (share, members) in shares {
         all.extend(members.iter_mut().map(|member| (share.broker.clone(), member)));
     }
-    for some in all.chunks_mut(ENTERING) {
+    for some in all.chunks_mut(CONCURRENT_JOINS) {
         let entering = some.iter_mut().map(|(broker, member)| async move {
             let mut connection = Connection::open(broker, patience).await?;
-            member.enter(&mut connection, patience).await
+            member.join_and_sync(&mut connection, patience).await
         });
         futures::future::try_join_all(entering).await?;
     }
@@ -139,7 +139,7 @@ async fn enter(shares: &mut [(Share, Vec<Member>)], patience: Duration) -> Resul
 async fn drive(mut job: Job) -> Result<Histogram<u64>, Failure> {
     let mut connection = Connection::open(&job.share.broker, job.patience).await?;
     let mut members = std::mem::take(&mut job.members);
-    if job.load == Load::Join {
+    if job.load == Workload::Join {
         return joins(&job, &mut connection, members).await;
     }
 
@@ -148,12 +148,12 @@ async fn drive(mut job: Job) -> Result<Histogram<u64>, Failure> {
         at += 1;
         (&members[(at - 1) % members.len()], i64::try_from(at).unwrap_or(0))
     };
-    let times = if job.load == Load::Commit {
+    let times = if job.load == Workload::Commit {
         let request = || {
             let (member, turn) = next();
             member.commit((0..job.offsets).map(|partition| turn + partition))
         };
-        pipelined(&job, &mut connection, request, committed).await?
+        pipelined(&job, &mut connection, request, commit_error).await?
     } else {
         pipelined(&job, &mut connection, || next().0.heartbeat(), |response| response.error_code).await?
     };
@@ -173,7 +173,7 @@ async fn pipelined<R: Request>(
 ) -> Result<Histogram<u64>, Failure> {
     let (mut times, mut sent) = (histogram(), VecDeque::with_capacity(job.in_flight));
     loop {
-        let goes_on = job.meter.runs();
+        let goes_on = job.meter.is_running();
         if goes_on {
             sent.push_back(Instant::now());
             connection.send(&request()).await?;
@@ -189,7 +189,7 @@ async fn pipelined<R: Request>(
         if code.is_error() {
             return Err(connection.refused(&format!("{:?}", R::API), code, None).into());
         }
-        if job.meter.measures() {
+        if job.meter.is_measuring() {
             record(&mut times, began.elapsed());
         }
         job.meter.count(0, 0);
@@ -199,13 +199,13 @@ async fn pipelined<R: Request>(
 async fn joins(job: &Job, connection: &mut Connection, mut members: Vec<Member>) -> Result<Histogram<u64>, Failure> {
     let mut times = histogram();
     for at in (0..members.len()).cycle() {
-        if !job.meter.runs() {
+        if !job.meter.is_running() {
             break;
         }
         let member = &mut members[at];
         let began = Instant::now();
-        member.enter(connection, job.patience).await?;
-        if job.meter.measures() {
+        member.join_and_sync(connection, job.patience).await?;
+        if job.meter.is_measuring() {
             record(&mut times, began.elapsed());
         }
         member.leave(connection, job.patience).await?;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::bench::setup::{Topic, deal};
+use crate::cli::bench::setup::{TopicArgs, distribute};
 use crate::cli::client::{Client, Endpoint};
 use crate::cli::connect::Failure;
 
 /// Checks that the topic has a partition for each offset in a commit. Otherwise the broker would reject every commit.
-pub(super) fn check_offsets(offsets: u32, topic: &Topic) -> Result<(), Failure> {
+pub(super) fn check_offsets(offsets: u32, topic: &TopicArgs) -> Result<(), Failure> {
     if i64::from(offsets) <= i64::from(topic.partitions) {
         return Ok(());
     }
@@ -16,7 +16,7 @@ pub(super) fn check_offsets(offsets: u32, topic: &Topic) -> Result<(), Failure> 
 }
 
 /// The groups assigned to one connection. They all have the same coordinator.
-pub(super) struct Share {
+pub(super) struct GroupAssignment {
     /// The coordinator of the groups.
     pub(super) broker: Endpoint,
     /// The index and name of each group.
@@ -24,12 +24,12 @@ pub(super) struct Share {
 }
 
 /// Assigns groups to connections so that each connection goes to a single coordinator.
-pub(super) async fn shares(
+pub(super) async fn assign_groups(
     client: &mut Client,
     prefix: &str,
     groups: u32,
     connections: u32,
-) -> Result<Vec<Share>, Failure> {
+) -> Result<Vec<GroupAssignment>, Failure> {
     let connections = connections.min(groups) as usize;
     let name = |group: i32| format!("{prefix}-{group}");
     let mut coordinators: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
@@ -48,10 +48,10 @@ pub(super) async fn shares(
 
     let brokers: Vec<i32> = coordinators.keys().copied().collect();
     let mut shares = Vec::new();
-    for (at, groups) in deal(coordinators.values(), connections) {
+    for (at, groups) in distribute(coordinators.values(), connections) {
         let broker = client.endpoint(client.brokers().get(&brokers[at]).map_or("", String::as_str));
         let groups = groups.into_iter().map(|group| (group.unsigned_abs(), name(group))).collect();
-        shares.push(Share { broker, groups });
+        shares.push(GroupAssignment { broker, groups });
     }
     Ok(shares)
 }

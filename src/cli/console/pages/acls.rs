@@ -6,8 +6,8 @@ use crate::cli::acl::rules::{self, creation, exact_filter};
 use crate::cli::client::{Client, ClientError};
 use crate::cli::cluster::BROKER_RESOURCE;
 use crate::cli::connect::Failure;
-use crate::cli::console::show::{choice, input, table, tick};
-use crate::cli::console::visit::{Outcome, Visit, done, page};
+use crate::cli::console::show::{choice, input, table, checkbox};
+use crate::cli::console::visit::{PageResult, PageRequest, done, page};
 use crate::cli::value;
 use crate::machine::access::{Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceType};
 use crate::protocol::error_code::ErrorCode;
@@ -18,16 +18,16 @@ use crate::server::handlers::enforce::ENFORCE;
 const RESOURCES: [ResourceType; 4] =
     [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId, ResourceType::Cluster];
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (mut all, is_found) = match rules::fetch(client).await {
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {
             let how = html! { code { "ottla cluster certs --dir certs" } " prints the settings that secure the cluster." };
             return page("ACLs", html! { p { "This cluster has no ACLs: all clients have full access. " (how) } });
         }
-        all => (all?, visit.finder()),
+        all => (all?, visit.name_filter()),
     };
     all.retain(|acl| is_found(&acl.principal) || is_found(&acl.name));
-    let (shown, pager) = visit.part_of(&all);
+    let (shown, pager) = visit.paginate(&all);
 
     let operations: Vec<&str> = Operation::ALL.iter().map(|it| it.name()).collect();
     let controls = html! {
@@ -36,7 +36,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
         (choice("Operation", "operation", &operations, Operation::Read.name()))
         (choice("Resource type", "resource", &RESOURCES.map(ResourceType::name), ""))
         (input("Resource name, or * for all", "name", "", ""))
-        (tick("Match as a prefix", "prefix", false))
+        (checkbox("Match as a prefix", "prefix", false))
         (input("Host", "host", rules::ALL, ""))
         button { "Add" }
     };
@@ -46,8 +46,8 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
             p.warning { "These ACLs are not enforced: all clients have full access. Run " code { "ottla acl enforce" } " to enforce them." }
         }
         p { "An operation is allowed if an ACL allows it and no ACL denies it. " code { "ottla acl why" } " explains a specific decision." }
-        (visit.find_form("User or name contains", &html! {}))
-        (visit.folded_form("Add an ACL", "/acls/add", &[], &controls))
+        (visit.search_form("User or name contains", &html! {}))
+        (visit.collapsed_form("Add an ACL", "/acls/add", &[], &controls))
         (table("ACLs", &columns, &html! { @for acl in shown { (row(visit, acl)) } }, "No ACLs found."))
         (pager)
     };
@@ -62,11 +62,11 @@ async fn is_enforced(client: &mut Client) -> Result<Option<bool>, ClientError> {
         resource_name: "".into(),
         configuration_keys: keys,
     }];
-    let told = client.ask(&DescribeConfigsRequest { resources, ..Default::default() }).await?.results.pop();
+    let told = client.call_any(&DescribeConfigsRequest { resources, ..Default::default() }).await?.results.pop();
     Ok(told.filter(|told| !told.error_code.is_error()).map(|told| !told.configs.is_empty()))
 }
 
-fn row(visit: &Visit, acl: &Acl) -> Markup {
+fn row(visit: &PageRequest, acl: &Acl) -> Markup {
     let is_prefix = acl.pattern == Pattern::Prefixed;
     let hidden = [
         ("principal", acl.principal.as_str()),
@@ -88,7 +88,7 @@ fn row(visit: &Visit, acl: &Acl) -> Markup {
 }
 
 /// Builds an ACL from the form fields, without trimming or normalizing its names.
-fn acl(visit: &Visit) -> Result<Acl, Failure> {
+fn acl(visit: &PageRequest) -> Result<Acl, Failure> {
     let resource_type =
         visit.read("resource", |text| value::find_word(ResourceType::ALL.iter().map(|it| (it.name(), *it)), text))?;
     Ok(Acl {
@@ -103,7 +103,7 @@ fn acl(visit: &Visit) -> Result<Acl, Failure> {
     })
 }
 
-pub(in crate::cli::console) async fn add(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn add(visit: &PageRequest, client: &mut Client) -> PageResult {
     let typed = acl(visit)?;
     let name = visit.read("name", |name| match name {
         _ if typed.resource_type == ResourceType::Cluster => Ok(CLUSTER_NAME.to_owned()),
@@ -119,15 +119,15 @@ pub(in crate::cli::console) async fn add(visit: &Visit, client: &mut Client) -> 
         ..typed
     };
 
-    for it in client.ask(&CreateAclsRequest { creations: vec![creation(&acl)] }).await?.results {
+    for it in client.call_any(&CreateAclsRequest { creations: vec![creation(&acl)] }).await?.results {
         ClientError::check("adding the ACL", it.error_code, it.error_message.as_deref())?;
     }
     done(format!("Added: {acl}"), "/acls".to_owned())
 }
 
-pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
     let acl = acl(visit)?;
-    for result in client.ask(&DeleteAclsRequest { filters: vec![exact_filter(&acl)] }).await?.filter_results {
+    for result in client.call_any(&DeleteAclsRequest { filters: vec![exact_filter(&acl)] }).await?.filter_results {
         ClientError::check("deleting the ACL", result.error_code, result.error_message.as_deref())?;
         let deleted =
             result.matching_acls.first().ok_or_else(|| Failure::NotFound("This ACL does not exist.".to_owned()))?;

@@ -6,7 +6,7 @@ use super::tabs::tabs;
 use crate::cli::client::{Client, ClientError, TOPIC_RESOURCE};
 use crate::cli::cluster::BROKER_RESOURCE;
 use crate::cli::console::show::{bytes, choice, input, span, table};
-use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, link, page};
 use crate::cli::value;
 use crate::config::lenient;
 use crate::machine::topic_config::Source;
@@ -42,9 +42,9 @@ fn entries(response: DescribeConfigsResponse, what: &str) -> Result<Vec<Entry>, 
     Ok(all)
 }
 
-pub(in crate::cli::console) async fn of_topic(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn of_topic(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.read("topic", value::topic)?;
-    let all = entries(client.ask(&request(TOPIC_RESOURCE, &name)).await?, &format!("topic {name}"))?;
+    let all = entries(client.call_any(&request(TOPIC_RESOURCE, &name)).await?, &format!("topic {name}"))?;
     let mut names: Vec<&str> = all.iter().map(|entry| entry.name.as_str()).collect();
     names.sort_unstable();
     let controls = html! {
@@ -52,21 +52,21 @@ pub(in crate::cli::console) async fn of_topic(visit: &Visit, client: &mut Client
         button { "Set" } button name="unset" { "Reset to default" }
     };
     let body =
-        html! { (tabs(visit, &name)) (visit.form("/topic/configs", &[("topic", &name)], &controls)) (listed(&all)) };
+        html! { (tabs(visit, &name)) (visit.form("/topic/configs", &[("topic", &name)], &controls)) (config_table(&all)) };
     page(format!("Topic {name}"), body)
 }
 
-pub(in crate::cli::console) async fn of_broker(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn of_broker(visit: &PageRequest, client: &mut Client) -> PageResult {
     let broker: i32 = visit.required_number("broker")?;
-    let response = client.ask_broker(broker, &request(BROKER_RESOURCE, &broker.to_string())).await?;
+    let response = client.call_broker(broker, &request(BROKER_RESOURCE, &broker.to_string())).await?;
     let all = entries(response, &format!("broker {broker}"))?;
     page(
         format!("Broker {broker}"),
-        html! { p { "The broker's configs, under the names that Kafka's tools use." } (listed(&all)) },
+        html! { p { "The broker's configs, under the names that Kafka's tools use." } (config_table(&all)) },
     )
 }
 
-fn listed(all: &[Entry]) -> Markup {
+fn config_table(all: &[Entry]) -> Markup {
     let source =
         |code: i8| SOURCES.iter().find(|(source, _)| source.code() == code).map_or("elsewhere", |(_, words)| words);
     let rows = html! {
@@ -74,7 +74,7 @@ fn listed(all: &[Entry]) -> Markup {
             @let (name, value) = (entry.name.as_str(), entry.value.as_deref());
             tr {
                 td { @if entry.config_source == Source::Default.code() { code { (name) } } @else { strong { code { (name) } } } }
-                td { @if let Some(value) = value { div.data { (value) } span.quiet { (in_words(name, value)) } } @else { span.tag { "not set" } } }
+                td { @if let Some(value) = value { div.data { (value) } span.quiet { (human_readable(name, value)) } } @else { span.tag { "not set" } } }
                 td {
                     (source(entry.config_source))
                     @if let Some(below) = entry.synonyms.get(1) {
@@ -93,7 +93,7 @@ fn listed(all: &[Entry]) -> Markup {
 }
 
 /// Formats a large `.ms` or `.bytes` value in a readable unit. Returns an empty string for other values.
-fn in_words(name: &str, value: &str) -> String {
+fn human_readable(name: &str, value: &str) -> String {
     match value.parse::<i64>() {
         Ok(i64::MAX) => "no limit".to_owned(),
         Ok(ms @ 1000..) if name.ends_with(".ms") => span(ms),
@@ -102,7 +102,7 @@ fn in_words(name: &str, value: &str) -> String {
     }
 }
 
-pub(in crate::cli::console) async fn alter(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn alter(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (topic, name) = (visit.read("topic", value::topic)?, visit.read("config", value::name)?);
     let value = (!visit.has("unset")).then(|| lenient::unquoted(visit.field("value").trim()));
     let config_operation = if value.is_some() { SET } else { DELETE };
@@ -112,7 +112,7 @@ pub(in crate::cli::console) async fn alter(visit: &Visit, client: &mut Client) -
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
 
     // Send the request to the local broker: it serves the next page, and it has applied the change by the time it responds.
-    for it in client.ask(&request).await?.responses {
+    for it in client.call_any(&request).await?.responses {
         ClientError::check(&format!("setting {name} of topic {topic}"), it.error_code, it.error_message.as_deref())?;
     }
     let notice =

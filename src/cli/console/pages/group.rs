@@ -7,10 +7,10 @@ use maud::{Markup, html};
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::Failure;
 use crate::cli::console::chart::chart;
-use crate::cli::console::lag::Survey;
+use crate::cli::console::lag::ClusterQuery;
 use crate::cli::console::show::{self, count, count_if_known, counted, input, list, table, topic_link};
-use crate::cli::console::visit::{Outcome, Visit, done, link, page};
-use crate::cli::group::description::{Assignment, Member, described};
+use crate::cli::console::visit::{PageResult, PageRequest, done, link, page};
+use crate::cli::group::description::{Assignment, Member, describe_group};
 use crate::cli::group::offsets::committed;
 use crate::cli::host::now_ms;
 use crate::machine::controller::names::OFFSETS_TOPIC;
@@ -19,11 +19,11 @@ use crate::protocol::messages::DeleteGroupsRequest;
 
 const MEMBERS_MAX: usize = 100;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.field("group");
     check_creates_nothing(client, name).await?;
-    let (group, offsets) = (described(client, name).await?, committed(client, name).await?);
-    let mut survey = Survey::new(client);
+    let (group, offsets) = (describe_group(client, name).await?, committed(client, name).await?);
+    let mut survey = ClusterQuery::new(client);
     let bounds = survey.bounds_by_name(offsets.keys().map(|(topic, _)| topic.as_str()).collect()).await?;
     let (lag, samples) = (bounds.lag(&offsets), history(&mut survey, name).await);
 
@@ -34,7 +34,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     points.extend(lag.map(|lag| (0, lag as f64)));
 
     let all: Vec<_> = offsets.iter().collect();
-    let (shown, pager) = visit.part_of(&all);
+    let (shown, pager) = visit.paginate(&all);
     let rows = html! {
         @for (key @ (topic, partition), offset) in shown {
             tr {
@@ -62,7 +62,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
             h2 { "Members" }
             (members(&group.members))
         }
-        (visit.folded_form("Delete this group", "/group/delete", &[("group", name)], &delete))
+        (visit.collapsed_form("Delete this group", "/group/delete", &[("group", name)], &delete))
     };
     page(format!("Group {name}"), body)
 }
@@ -72,17 +72,17 @@ pub(super) async fn check_creates_nothing(client: &mut Client, group: &str) -> R
     let topics = client.metadata(Some(&[OFFSETS_TOPIC]), false).await?.topics;
     // The user may not be authorized to describe the offsets topic. If any group exists, the topic exists too.
     let is_there = topics.iter().any(|topic| !topic.error_code.is_error());
-    let mut survey = Survey::new(client);
+    let mut survey = ClusterQuery::new(client);
     let may_be_there = is_there || !survey.groups().await.is_empty() || !survey.gaps.is_empty();
     if may_be_there { Ok(()) } else { Err(Failure::NoGroup(group.to_owned())) }
 }
 
 /// Returns the group's lag samples, oldest first. Queries all brokers, because the coordinator may have moved.
-async fn history(survey: &mut Survey<'_>, group: &str) -> Vec<LagSample> {
+async fn history(survey: &mut ClusterQuery<'_>, group: &str) -> Vec<LagSample> {
     let mut samples = BTreeMap::new();
     for broker in survey.brokers() {
         let told = survey.client.lag_history(broker, group).await;
-        samples.extend(survey.note(broker, told).into_iter().flatten().map(|sample| (sample.time_ms, sample)));
+        samples.extend(survey.ok_or_warn(broker, told).into_iter().flatten().map(|sample| (sample.time_ms, sample)));
     }
     samples.into_values().collect()
 }
@@ -107,13 +107,13 @@ fn members(all: &[Member]) -> Markup {
     }
 }
 
-pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.field("group");
     if visit.field("confirm").trim() != name.trim() {
         return Err(Failure::Usage(format!("Nothing was deleted: type {name} to confirm.")));
     }
     let coordinator = client.coordinator(name).await?;
-    for it in client.ask_broker(coordinator, &DeleteGroupsRequest { groups_names: vec![name.into()] }).await?.results {
+    for it in client.call_broker(coordinator, &DeleteGroupsRequest { groups_names: vec![name.into()] }).await?.results {
         ClientError::check(&format!("deleting group {name}"), it.error_code, it.error_message.as_deref())?;
     }
     done(format!("Group {name} was deleted."), "/groups".to_owned())

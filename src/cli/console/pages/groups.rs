@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use maud::html;
 
 use crate::cli::client::Client;
-use crate::cli::console::lag::Survey;
+use crate::cli::console::lag::ClusterQuery;
 use crate::cli::console::show::{self, count, count_if_known, group_link, table, topic_link};
-use crate::cli::console::visit::{Outcome, Visit, page};
+use crate::cli::console::visit::{PageResult, PageRequest, page};
 
 const TOPICS_NAMED_MAX: usize = 3;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (mut survey, is_found) = (Survey::new(client), visit.finder());
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (mut survey, is_found) = (ClusterQuery::new(client), visit.name_filter());
     let mut all = survey.groups().await;
     all.retain(|(_, group)| is_found(&group.group_id));
-    let (groups, pager) = visit.part_of(&all);
+    let (groups, pager) = visit.paginate(&all);
     let offsets = survey.offsets(groups, &|_| true).await;
     let topics = offsets.values().flat_map(|offsets| offsets.keys()).map(|(topic, _)| topic.as_str());
     let bounds = survey.bounds_by_name(topics.collect()).await?;
@@ -39,7 +39,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     };
     let columns = ["Group", "#Lag", "State", "Protocol", "#Coordinator", "Topics"];
     let body = html! {
-        (visit.find_form("Name contains", &html! {}))
+        (visit.search_form("Name contains", &html! {}))
         div #groups data-live {
             (show::gaps(&survey.gaps))
             (table("Groups", &columns, &rows, "No groups found. A consumer with a group.id creates one."))

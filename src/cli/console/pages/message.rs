@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::tabs::{named, tabs};
+use super::tabs::{requested_topic, tabs};
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
-use crate::cli::console::scan::{Filter, Message, Scan, Wanted};
+use crate::cli::console::scan::{Filter, Message, Scan, ScanOptions};
 use crate::cli::console::show::time;
 use crate::cli::console::stored::{self, VIEWS};
-use crate::cli::console::visit::{Answer, Outcome, Visit, link, page};
+use crate::cli::console::visit::{PageResponse, PageResult, PageRequest, link, page};
 use crate::protocol::error_code::ErrorCode;
 
 /// The maximum number of bytes shown of the key and of the value. The download contains the whole value.
 const SHOWN_BYTES_MAX: usize = 256 << 10;
 
-async fn find(visit: &Visit, client: &mut Client, bytes_max: usize) -> Result<(String, Message), Failure> {
-    let (name, topic) = named(visit, client).await?;
+async fn fetch_record(visit: &PageRequest, client: &mut Client, bytes_max: usize) -> Result<(String, Message), Failure> {
+    let (name, topic) = requested_topic(visit, client).await?;
     let (partition, offset): (i32, i64) = (visit.required_number("partition")?, visit.required_number("offset")?);
-    let wanted = Wanted {
+    let wanted = ScanOptions {
         filter: Filter::default(),
         keeps_last: false,
         bytes_max,
@@ -34,8 +34,8 @@ async fn find(visit: &Visit, client: &mut Client, bytes_max: usize) -> Result<(S
     Ok((name, message))
 }
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (name, it) = find(visit, client, SHOWN_BYTES_MAX).await?;
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, it) = fetch_record(visit, client, SHOWN_BYTES_MAX).await?;
     let view = VIEWS.into_iter().find(|view| *view == visit.field("view")).unwrap_or("json");
     let (partition, offset) = (it.partition.to_string(), it.offset.to_string());
     let body = html! {
@@ -57,11 +57,11 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     page(format!("Topic {name}"), body)
 }
 
-pub(in crate::cli::console) async fn download(visit: &Visit, client: &mut Client) -> Outcome {
-    let (name, it) = find(visit, client, usize::MAX).await?;
+pub(in crate::cli::console) async fn download(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, it) = fetch_record(visit, client, usize::MAX).await?;
     let value = it.value.ok_or_else(|| Failure::NotFound("The value of this record is null.".to_owned()))?;
     // The topic exists, so its name is a valid topic name and is safe to put in an HTTP header.
-    Ok(Answer::File { name: format!("{name}-{}-{}.bin", it.partition, it.offset), bytes: value.into_front().into() })
+    Ok(PageResponse::File { name: format!("{name}-{}-{}.bin", it.partition, it.offset), bytes: value.into_front().into() })
 }
 
 pub(super) fn headers(message: &Message, view: &str, shown_max: usize) -> Markup {

@@ -6,14 +6,14 @@ use std::time::Duration;
 use maud::{Markup, html};
 
 use super::message::headers;
-use super::tabs::{named, tabs};
+use super::tabs::{requested_topic, tabs};
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
-use crate::cli::console::lag::{Survey, name_of};
-use crate::cli::console::scan::{Filter, Message, PAGE, Ranges, Scan, Wanted};
-use crate::cli::console::show::{self, choice, count, input, tick, time};
+use crate::cli::console::lag::{ClusterQuery, name_of};
+use crate::cli::console::scan::{Filter, Message, PAGE, Ranges, Scan, ScanOptions};
+use crate::cli::console::show::{self, choice, count, input, checkbox, time};
 use crate::cli::console::stored::{self, VIEWS};
-use crate::cli::console::visit::{Outcome, Visit, link, page};
+use crate::cli::console::visit::{PageResult, PageRequest, link, page};
 use crate::cli::position::Position;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
 
@@ -42,9 +42,9 @@ struct Plan {
     passed_over: i64,
 }
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (name, topic) = named(visit, client).await?;
-    let found = match find(visit, client, &topic).await {
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, topic) = requested_topic(visit, client).await?;
+    let found = match render_results(visit, client, &topic).await {
         // Keep the search form on the page, so that the user can correct the input.
         Err(Failure::Usage(why)) => html! { p #problem .problem role="alert" { (why) } },
         found => found?,
@@ -52,7 +52,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     page(format!("Topic {name}"), html! { (tabs(visit, &name)) (search(visit, &name)) (found) })
 }
 
-async fn find(visit: &Visit, client: &mut Client, topic: &MetadataResponseTopic) -> Result<Markup, Failure> {
+async fn render_results(visit: &PageRequest, client: &mut Client, topic: &MetadataResponseTopic) -> Result<Markup, Failure> {
     let name = name_of(topic);
     let filter = Filter::new(visit.field("key"), visit.field("contains"))?;
     client.set_reads_committed(!visit.has("uncommitted"));
@@ -64,13 +64,13 @@ async fn find(visit: &Visit, client: &mut Client, topic: &MetadataResponseTopic)
     let starts: Cursor = ranges.iter().map(|(partition, range)| (*partition, range.start)).collect();
     let (keeps_last, budget) = (mode != Mode::Forwards, if mode == Mode::Tail { TAIL_BUDGET } else { BUDGET });
     let ends: Cursor = ranges.iter().map(|(partition, range)| (*partition, range.end)).collect();
-    let wanted = Wanted { filter, keeps_last, bytes_max: SHOWN_BYTES_MAX, budget };
+    let wanted = ScanOptions { filter, keeps_last, bytes_max: SHOWN_BYTES_MAX, budget };
     let mut scan = Scan::new(wanted, ranges).run(client, topic).await?;
     if is_newest_first {
         scan.messages.reverse();
     }
 
-    let from = |field, cursor: &Cursor| visit.with(&[("after", ""), ("before", ""), (field, &written(visit, cursor))]);
+    let from = |field, cursor: &Cursor| visit.with(&[("after", ""), ("before", ""), (field, &encode_cursor(visit, cursor))]);
     let (first, last) = if keeps_last { (&scan.edges, &ends) } else { (&starts, &scan.edges) };
     // A filtered search can only page forward.
     let has_earlier = !is_filtered && first.iter().any(|(partition, edge)| *edge != bounds[partition].start);
@@ -81,7 +81,7 @@ async fn find(visit: &Visit, client: &mut Client, topic: &MetadataResponseTopic)
         (show::gaps(&gaps))
         @if mode == Mode::Tail {
             p.quiet { "New messages appear at the top, at most " (PAGE) " per second." noscript { " This requires JavaScript." } }
-            div #tail data-next=(from("after", &ends)) { (listed(visit, name, &scan, passed_over + scan.left_out + scan.unread())) }
+            div #tail data-next=(from("after", &ends)) { (message_table(visit, name, &scan, passed_over + scan.left_out + scan.unread())) }
         } @else {
             @if scan.unread() > 0 {
                 p.warning {
@@ -89,7 +89,7 @@ async fn find(visit: &Visit, client: &mut Client, topic: &MetadataResponseTopic)
                     @if keeps_last { "Some of the latest records are missing: select a single partition." } @else { "The next page continues from there." }
                 }
             }
-            @if scan.messages.is_empty() { p.quiet { "No messages found." } } @else { (listed(visit, name, &scan, 0)) }
+            @if scan.messages.is_empty() { p.quiet { "No messages found." } } @else { (message_table(visit, name, &scan, 0)) }
             (pager(if is_newest_first { [("Newer", later), ("Older", earlier)] } else { [("Previous", earlier), ("Next", later)] }))
         }
     })
@@ -106,7 +106,7 @@ fn pager(links: [(&str, Option<String>); 2]) -> Markup {
 
 /// Returns the offset ranges of the selected partitions, and warnings for the partitions that are unavailable.
 async fn bounds(
-    visit: &Visit,
+    visit: &PageRequest,
     client: &mut Client,
     topic: &MetadataResponseTopic,
 ) -> Result<(Ranges, Vec<String>), Failure> {
@@ -116,7 +116,7 @@ async fn bounds(
         return Err(Failure::NotFound(format!("Topic {} has no such partition.", name_of(&topic))));
     }
 
-    let mut survey = Survey::new(client);
+    let mut survey = ClusterQuery::new(client);
     let (known, mut ranges) = (survey.bounds(std::slice::from_ref(&topic)).await, Ranges::new());
     for partition in topic.partitions.iter().map(|it| it.partition_index) {
         match known.of(name_of(&topic), partition) {
@@ -128,7 +128,7 @@ async fn bounds(
 }
 
 async fn plan(
-    visit: &Visit,
+    visit: &PageRequest,
     client: &mut Client,
     topic: &MetadataResponseTopic,
     bounds: &Ranges,
@@ -179,14 +179,14 @@ fn cursor(text: &str) -> Result<Cursor, String> {
 }
 
 /// Encodes a cursor for a URL. An unavailable partition keeps its position from the previous cursor.
-fn written(visit: &Visit, now: &Cursor) -> String {
+fn encode_cursor(visit: &PageRequest, now: &Cursor) -> String {
     let mut all =
         cursor(visit.field("after")).into_iter().chain(cursor(visit.field("before"))).flatten().collect::<Cursor>();
     all.extend(now);
     all.iter().map(|(partition, offset)| format!("{partition}_{offset}")).collect::<Vec<_>>().join(".")
 }
 
-fn search(visit: &Visit, topic: &str) -> Markup {
+fn search(visit: &PageRequest, topic: &str) -> Markup {
     let field = |label, name, hint| input(label, name, visit.field(name), hint);
     html! {
         form role="search" action="/messages" {
@@ -196,14 +196,14 @@ fn search(visit: &Visit, topic: &str) -> Markup {
             (field("Key is", "key", ""))
             label { "Contains" input type="search" name="contains" value=(visit.field("contains")); }
             (choice("Show as", "view", &VIEWS, visit.field("view")))
-            (tick("Include aborted and open transactions", "uncommitted", visit.has("uncommitted")))
+            (checkbox("Include aborted and open transactions", "uncommitted", visit.has("uncommitted")))
             button { "Show" }
             button name="tail" value="on" { "Follow live" }
         }
     }
 }
 
-fn listed(visit: &Visit, topic: &str, scan: &Scan, not_shown: i64) -> Markup {
+fn message_table(visit: &PageRequest, topic: &str, scan: &Scan, not_shown: i64) -> Markup {
     let view = visit.field("view");
     let whole = |it: &Message| {
         let (partition, offset) = (it.partition.to_string(), it.offset.to_string());

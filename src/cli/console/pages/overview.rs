@@ -7,12 +7,12 @@ use maud::{Markup, html};
 use super::partitions;
 use crate::cli::client::Client;
 use crate::cli::cluster::health::Health;
-use crate::cli::cluster::status::measured;
+use crate::cli::cluster::status::fetch_detailed_health;
 use crate::cli::console::chart::chart;
-use crate::cli::console::lag::Survey;
+use crate::cli::console::lag::ClusterQuery;
 use crate::cli::console::show::{self, UNKNOWN, bytes, count, counted, span, state, table};
-use crate::cli::console::visit::{Outcome, Visit, link, page};
-use crate::metrics::report::{KEPT_MS, Rates, Report};
+use crate::cli::console::visit::{PageResult, PageRequest, link, page};
+use crate::metrics::report::{KEPT_MS, Rates, BrokerReport};
 use crate::protocol::messages::DescribeLogDirsRequest;
 
 /// The maximum number of unhealthy partitions listed on this page.
@@ -25,13 +25,13 @@ const NEARLY_FULL: f64 = 0.9;
 /// A disk's usable and total bytes.
 type Disk = (i64, i64);
 
-pub(in crate::cli::console) async fn show(_: &Visit, client: &mut Client) -> Outcome {
-    let health = measured(client, NAMED_MAX).await?;
-    let mut survey = Survey::new(client);
+pub(in crate::cli::console) async fn show(_: &PageRequest, client: &mut Client) -> PageResult {
+    let health = fetch_detailed_health(client, NAMED_MAX).await?;
+    let mut survey = ClusterQuery::new(client);
     let no_topics = || DescribeLogDirsRequest { topics: Some(Vec::new()) };
     let requests = survey.brokers().into_iter().map(|broker| (broker, no_topics())).collect();
     let mut disks = BTreeMap::new();
-    for (broker, told) in survey.ask(requests).await {
+    for (broker, told) in survey.query_brokers(requests).await {
         disks.extend(
             told.results.iter().filter(|it| it.total_bytes > 0).map(|it| (broker, (it.usable_bytes, it.total_bytes))),
         );
@@ -41,7 +41,7 @@ pub(in crate::cli::console) async fn show(_: &Visit, client: &mut Client) -> Out
     let rates = |of: fn(&Rates) -> f64| summed(&reports, of);
     let body = html! {
         div #overview data-live {
-            p.health { (sentence(&health)) }
+            p.health { (health_summary(&health)) }
             (advice(&health))
             (show::gaps(&survey.gaps))
             div.charts hidden[reports.is_empty()] {
@@ -54,13 +54,13 @@ pub(in crate::cli::console) async fn show(_: &Visit, client: &mut Client) -> Out
             }
             h2 { "Brokers" }
             (brokers(&health, &disks, &reports))
-            (partitions::troubles(&health, NAMED_MAX))
+            (partitions::unhealthy_partitions(&health, NAMED_MAX))
         }
     };
     page("Overview", body)
 }
 
-fn sentence(health: &Health) -> Markup {
+fn health_summary(health: &Health) -> Markup {
     let (brokers, partitions) = (counted(health.brokers.len(), "broker"), counted(health.partitions, "partition"));
     match health.is_healthy() {
         true => state(true, &format!("The cluster is healthy: {brokers}, {partitions}.")),
@@ -88,7 +88,7 @@ fn advice(health: &Health) -> Markup {
     }
 }
 
-fn brokers(health: &Health, disks: &BTreeMap<i32, Disk>, reports: &BTreeMap<i32, Report>) -> Markup {
+fn brokers(health: &Health, disks: &BTreeMap<i32, Disk>, reports: &BTreeMap<i32, BrokerReport>) -> Markup {
     let rows = html! {
         @for (id, broker) in &health.brokers {
             @let report = reports.get(id);
@@ -117,7 +117,7 @@ fn disk((usable, total): Disk) -> Markup {
 }
 
 /// Sums the brokers' rates, aligning samples by age so that the brokers' clocks need not agree.
-fn summed(reports: &BTreeMap<i32, Report>, of: fn(&Rates) -> f64) -> Vec<(i64, f64)> {
+fn summed(reports: &BTreeMap<i32, BrokerReport>, of: fn(&Rates) -> f64) -> Vec<(i64, f64)> {
     let mut sums: BTreeMap<i64, f64> = BTreeMap::new();
     for report in reports.values() {
         let step = |sample: &Rates| report.time_ms.saturating_sub(sample.time_ms).clamp(0, KEPT_MS) / STEP_MS;
@@ -141,7 +141,7 @@ mod tests {
     fn rates_add_up_whatever_the_brokers_clocks_say() {
         let report = |time_ms: i64, ages: &[i64], requests| {
             let rates = ages.iter().map(|age| Rates { time_ms: time_ms - age, requests, ..Rates::default() }).collect();
-            Report { time_ms, rates, ..Report::default() }
+            BrokerReport { time_ms, rates, ..BrokerReport::default() }
         };
         let late = report(9_000_000, &[30_010, 20_005, 9_999], 10.0);
         let reports = [(1, report(50_000, &[33_000, 23_000, 13_000, 3_000], 1.0)), (2, late)].into();

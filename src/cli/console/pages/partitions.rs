@@ -5,10 +5,10 @@ use maud::{Markup, html};
 use super::tabs::timeout_ms;
 use crate::cli::client::{Client, ClientError};
 use crate::cli::cluster::health::{Health, Partition};
-use crate::cli::cluster::status::measured;
+use crate::cli::cluster::status::fetch_detailed_health;
 use crate::cli::connect::Failure;
 use crate::cli::console::show::{count, counted, input, list, state, table, topic_link};
-use crate::cli::console::visit::{Outcome, Visit, done, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, page};
 use crate::cli::value;
 use crate::config::lenient;
 use crate::protocol::messages::AlterPartitionReassignmentsRequest;
@@ -16,8 +16,8 @@ use crate::protocol::messages::alter_partition_reassignments::{ReassignableParti
 
 const NAMED_MAX: usize = 200;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let health = measured(client, NAMED_MAX).await?;
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let health = fetch_detailed_health(client, NAMED_MAX).await?;
     let moves = html! {
         @for it in health.moving.iter().take(NAMED_MAX) {
             @let hidden = [("topic", it.topic.as_str()), ("partition", &it.partition.to_string()), ("cancel", "on")];
@@ -46,13 +46,13 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
             (table("Reassignments", &["Topic", "#Partition", "To brokers", "From brokers", "Action"], &moves, "No reassignments in progress."))
         }
         (visit.form("/partitions/move", &[], &controls))
-        div #troubles data-live { (troubles(&health, NAMED_MAX)) }
+        div #troubles data-live { (unhealthy_partitions(&health, NAMED_MAX)) }
     };
     page("Partitions", body)
 }
 
 /// Renders the leaderless and the under-replicated partitions, listing at most `named_max` of each.
-pub(super) fn troubles(health: &Health, named_max: usize) -> Markup {
+pub(super) fn unhealthy_partitions(health: &Health, named_max: usize) -> Markup {
     let rows = |all: &[Partition]| {
         // List internal topics last. Their names sort first, so they would otherwise fill the list.
         let (internal, others): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.topic.starts_with("__"));
@@ -73,7 +73,7 @@ pub(super) fn troubles(health: &Health, named_max: usize) -> Markup {
     }
 }
 
-pub(in crate::cli::console) async fn reassign(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn reassign(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (topic, partition_index) = (visit.read("topic", value::topic)?, visit.required_number("partition")?);
     let ids = |text: &str| lenient::list(text).into_iter().map(value::number(0, i32::MAX)).collect();
     let replicas: Option<Vec<i32>> = (!visit.has("cancel")).then(|| visit.read("brokers", ids)).transpose()?;
@@ -87,7 +87,7 @@ pub(in crate::cli::console) async fn reassign(visit: &Visit, client: &mut Client
     let topics = vec![ReassignableTopic { name: topic.as_str().into(), partitions }];
     let request = AlterPartitionReassignmentsRequest { timeout_ms: timeout_ms(client), topics, ..Default::default() };
     let (response, what) =
-        (client.ask_controller(&request).await?, format!("reassigning partition {partition_index} of {topic}"));
+        (client.call_controller(&request).await?, format!("reassigning partition {partition_index} of {topic}"));
     ClientError::check(&what, response.error_code, response.error_message.as_deref())?;
     for it in response.responses.iter().flat_map(|topic| &topic.partitions) {
         ClientError::check(&what, it.error_code, it.error_message.as_deref())?;

@@ -2,18 +2,18 @@
 
 use maud::html;
 
-use super::tabs::{named, tabs};
+use super::tabs::{requested_topic, tabs};
 use crate::cli::client::Client;
 use crate::cli::console::show::{choice, input};
 use crate::cli::console::stored::from_hex;
-use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, link, page};
 use crate::cli::host::now_ms;
 use crate::cli::produce::{Partitioner, Sender};
 use crate::protocol::compression::Compression;
 use crate::protocol::record::NewRecord;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (name, _) = named(visit, client).await?;
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, _) = requested_topic(visit, client).await?;
     let controls = html! {
         (input("Key", "key", "", "none"))
         (input("Partition", "partition", "", "by key"))
@@ -28,14 +28,14 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     )
 }
 
-pub(in crate::cli::console) async fn send(visit: &Visit, client: &mut Client) -> Outcome {
-    let (name, topic) = named(visit, client).await?;
+pub(in crate::cli::console) async fn send(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, topic) = requested_topic(visit, client).await?;
     let value = visit.read("value", |_| value(visit.field("value"), visit.field("as")))?;
     let headers = visit.read("headers", |_| headers(visit.field("headers")))?;
     let key = Some(visit.field("key").as_bytes()).filter(|key| !key.is_empty());
 
     let mut partitioner = Partitioner::new(&topic, visit.number("partition")?)?;
-    (0..rand::random_range(0..topic.partitions.len().max(1))).for_each(|_| partitioner.turn());
+    (0..rand::random_range(0..topic.partitions.len().max(1))).for_each(|_| partitioner.advance());
     let partition = partitioner.partition(key);
 
     let mut sender = Sender::new(visit.site.connect(visit.session.login.as_ref(), client.timeout()).await?, topic, -1);

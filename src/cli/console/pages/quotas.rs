@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
 use crate::cli::console::show::{choice, input, table};
-use crate::cli::console::visit::{Outcome, Visit, done, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, page};
 use crate::cli::quota::{alter, describe, quota, rate};
 use crate::machine::access::{EntityType, Quota};
 use crate::protocol::messages::alter_client_quotas::{AlterClientQuotasEntry, OpData};
@@ -21,11 +21,11 @@ fn name(entry: &EntryData, kind: EntityType) -> &str {
     part.map_or("", |part| part.entity_name.as_deref().unwrap_or(DEFAULT))
 }
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (mut all, is_found) = (describe(client, &[]).await?, visit.finder());
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (mut all, is_found) = (describe(client, &[]).await?, visit.name_filter());
     all.retain(|entry| KINDS.iter().any(|(kind, _)| is_found(name(entry, *kind))));
     all.sort_by_cached_key(|entry| KINDS.map(|(kind, _)| name(entry, kind).to_owned()));
-    let (shown, pager) = visit.part_of(&all);
+    let (shown, pager) = visit.paginate(&all);
 
     let quotas: Vec<&str> = Quota::ALL.iter().map(|quota| quota.name()).collect();
     let controls = html! {
@@ -36,15 +36,15 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let columns = ["User", "Client id", "Address", "Quota", "#Rate per second", "Action"];
     let body = html! {
         p { "Each broker enforces quotas independently. " (DEFAULT) " applies to every user, client id or address without its own quota." }
-        (visit.find_form("Name contains", &html! {}))
-        (visit.folded_form("Set a quota", "/quotas/set", &[], &controls))
+        (visit.search_form("Name contains", &html! {}))
+        (visit.collapsed_form("Set a quota", "/quotas/set", &[], &controls))
         (table("Quotas", &columns, &html! { @for entry in shown { (rows(visit, entry)) } }, "No quotas found."))
         (pager)
     };
     page("Quotas", body)
 }
 
-fn rows(visit: &Visit, entry: &EntryData) -> Markup {
+fn rows(visit: &PageRequest, entry: &EntryData) -> Markup {
     let [user, client, address] = KINDS.map(|(kind, _)| (kind.name(), name(entry, kind)));
     html! {
         @for set in &entry.values {
@@ -58,7 +58,7 @@ fn rows(visit: &Visit, entry: &EntryData) -> Markup {
     }
 }
 
-pub(in crate::cli::console) async fn set(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn set(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (quota, remove) = (visit.read("quota", quota)?, visit.has("delete"));
     let part = |(kind, _): (EntityType, &str)| {
         // Do not trim the name when deleting: it comes from the listing and must match exactly.

@@ -8,15 +8,15 @@ use super::group::check_creates_nothing;
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
 use crate::cli::console::show::{self, count, counted, group_link, input, table, topic_link};
-use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, link, page};
 use crate::cli::group::offsets::{Partition, active_members, commit, committed, non_empty_group};
-use crate::cli::group::reset::{Target, wanted};
+use crate::cli::group::reset::{Target, target_offsets};
 use crate::cli::value;
 use crate::config::lenient;
 
 type Offsets = BTreeMap<Partition, i64>;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.field("group");
     let preview = match visit.has("to") {
         false => html! {},
@@ -39,7 +39,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     page("Reset offsets", body)
 }
 
-async fn preview(visit: &Visit, client: &mut Client, group: &str) -> Result<Markup, Failure> {
+async fn preview(visit: &PageRequest, client: &mut Client, group: &str) -> Result<Markup, Failure> {
     let topics: Vec<String> =
         visit.read("topics", |text| lenient::list(text).into_iter().map(value::topic).collect())?;
     let to = visit.read("to", |text| Some(text).filter(|text| !text.is_empty()).map(show::position).transpose())?;
@@ -51,7 +51,7 @@ async fn preview(visit: &Visit, client: &mut Client, group: &str) -> Result<Mark
 
     check_creates_nothing(client, group).await?;
     let before = committed(client, group).await?;
-    let after = wanted(client, &topics, target, &before).await?;
+    let after = target_offsets(client, &topics, target, &before).await?;
     if after.is_empty() {
         return Err(Failure::Usage("The group has no matching offsets: specify the topics and a position.".to_owned()));
     }
@@ -75,16 +75,16 @@ async fn preview(visit: &Visit, client: &mut Client, group: &str) -> Result<Mark
         h2 { "Preview" }
         (table("Preview", &["Topic", "#Partition", "#Before", "#After", "Effect"], &rows, ""))
         @if let Some(members) = in_the_way { p.warning { "Stop " (members) " first: while a group has members, only its members can commit offsets." } }
-        (visit.form("/group/reset", &[("group", group), ("offsets", &written(&after))], &html! { button { "Set these offsets" } }))
+        (visit.form("/group/reset", &[("group", group), ("offsets", &encode_offsets(&after))], &html! { button { "Set these offsets" } }))
     })
 }
 
 /// Encodes offsets as space-separated `topic:partition:offset` entries. Topic names cannot contain colons or spaces.
-fn written(offsets: &Offsets) -> String {
+fn encode_offsets(offsets: &Offsets) -> String {
     offsets.iter().map(|((topic, partition), offset)| format!("{topic}:{partition}:{offset} ")).collect()
 }
 
-fn read(text: &str) -> Result<Offsets, String> {
+fn parse_offsets(text: &str) -> Result<Offsets, String> {
     let one = |word: &str| {
         let ((topic, partition), offset) =
             word.rsplit_once(':').and_then(|(it, offset)| Some((it.split_once(':')?, offset)))?;
@@ -94,8 +94,8 @@ fn read(text: &str) -> Result<Offsets, String> {
     all.filter(|all| !all.is_empty()).ok_or_else(|| "expected the offsets from a preview".to_owned())
 }
 
-pub(in crate::cli::console) async fn apply(visit: &Visit, client: &mut Client) -> Outcome {
-    let (group, offsets) = (visit.field("group"), visit.read("offsets", read)?);
+pub(in crate::cli::console) async fn apply(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (group, offsets) = (visit.field("group"), visit.read("offsets", parse_offsets)?);
     if let Some(members) = active_members(client, group).await? {
         return Err(non_empty_group(group, &members).into());
     }

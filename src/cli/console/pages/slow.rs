@@ -3,17 +3,17 @@
 use maud::html;
 
 use crate::cli::client::Client;
-use crate::cli::console::lag::Survey;
+use crate::cli::console::lag::ClusterQuery;
 use crate::cli::console::show::{self, count, table, time};
-use crate::cli::console::visit::{Outcome, Visit, page};
+use crate::cli::console::visit::{PageResult, PageRequest, page};
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let mut survey = Survey::new(client);
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let mut survey = ClusterQuery::new(client);
     let reports = survey.reports().await;
     let mut all: Vec<_> =
         reports.iter().flat_map(|(broker, report)| report.slow.iter().map(move |it| (broker, it))).collect();
     all.sort_by_key(|(_, it)| std::cmp::Reverse(it.time_ms));
-    let (shown, pager) = visit.part_of(&all);
+    let (shown, pager) = visit.paginate(&all);
 
     let rows = html! {
         @for (broker, it) in shown {

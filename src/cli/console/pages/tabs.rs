@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::Failure;
-use crate::cli::console::visit::{Visit, link};
+use crate::cli::console::visit::{PageRequest, link};
 use crate::cli::value;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::metadata::MetadataResponseTopic;
@@ -12,7 +12,7 @@ use crate::protocol::messages::metadata::MetadataResponseTopic;
 const TABS: [(&str, &str); 4] =
     [("/topic", "Summary"), ("/messages", "Messages"), ("/produce", "Produce"), ("/topic/configs", "Configs")];
 
-pub(super) fn tabs(visit: &Visit, topic: &str) -> Markup {
+pub(super) fn tabs(visit: &PageRequest, topic: &str) -> Markup {
     let here = if visit.path == "/message" { "/messages" } else { &visit.path };
     html! {
         nav aria-label="This topic" {
@@ -24,7 +24,7 @@ pub(super) fn tabs(visit: &Visit, topic: &str) -> Markup {
 }
 
 /// Returns the name and metadata of the topic in the request, even if some of its partitions are leaderless.
-pub(super) async fn named(visit: &Visit, client: &mut Client) -> Result<(String, MetadataResponseTopic), Failure> {
+pub(super) async fn requested_topic(visit: &PageRequest, client: &mut Client) -> Result<(String, MetadataResponseTopic), Failure> {
     let name = visit.read("topic", value::topic)?;
     let found = client.metadata(Some(&[&name]), false).await?.topics.pop();
     let found = found.filter(|topic| topic.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);

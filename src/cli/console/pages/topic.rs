@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 
-use super::tabs::{named, tabs, timeout_ms};
+use super::tabs::{requested_topic, tabs, timeout_ms};
 use crate::cli::client::{Client, ClientError};
 use crate::cli::connect::Failure;
-use crate::cli::console::lag::{Bounds, Survey};
+use crate::cli::console::lag::{PartitionBounds, ClusterQuery};
 use crate::cli::console::show::{
     self, UNKNOWN, bytes, count, count_if_known, counted, group_link, input, list, state, table,
 };
-use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, link, page};
 use crate::cli::topic::delete_topics;
 use crate::cli::value;
 use crate::protocol::messages::create_partitions::CreatePartitionsTopic;
@@ -21,10 +21,10 @@ use crate::protocol::messages::{CreatePartitionsRequest, DescribeLogDirsRequest}
 
 const GROUPS_MAX: usize = 100;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (name, topic) = named(visit, client).await?;
-    let (partitions, pager) = visit.part_of(&topic.partitions);
-    let mut survey = Survey::new(client);
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (name, topic) = requested_topic(visit, client).await?;
+    let (partitions, pager) = visit.paginate(&topic.partitions);
+    let mut survey = ClusterQuery::new(client);
     let groups = survey.groups().await;
     let offsets = survey.offsets(&groups, &|topic| topic == name).await;
     let bounds = survey.bounds(std::slice::from_ref(&topic)).await;
@@ -57,13 +57,13 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
             (table("Partitions", &["#Partition", "Leader", "Replicas", "In sync", "#Start", "#End", "#Size"], &rows, ""))
             (pager)
         }
-        (visit.folded_form("Add partitions", "/topic/partitions", &[("topic", &name)], &more))
-        (visit.folded_form("Delete this topic", "/topic/delete", &[("topic", &name)], &delete))
+        (visit.collapsed_form("Add partitions", "/topic/partitions", &[("topic", &name)], &more))
+        (visit.collapsed_form("Delete this topic", "/topic/delete", &[("topic", &name)], &delete))
     };
     page(format!("Topic {name}"), body)
 }
 
-fn row(topic: &str, it: &MetadataResponsePartition, bounds: &Bounds, size: Option<i64>) -> Markup {
+fn row(topic: &str, it: &MetadataResponsePartition, bounds: &PartitionBounds, size: Option<i64>) -> Markup {
     let (number, replicas, range) =
         (it.partition_index.to_string(), list(&it.replica_nodes), bounds.of(topic, it.partition_index));
     html! {
@@ -80,28 +80,28 @@ fn row(topic: &str, it: &MetadataResponsePartition, bounds: &Bounds, size: Optio
 }
 
 /// Returns the size of each partition on its leader's disk, in bytes.
-async fn sizes(survey: &mut Survey<'_>, topic: &str, partitions: &[MetadataResponsePartition]) -> BTreeMap<i32, i64> {
+async fn sizes(survey: &mut ClusterQuery<'_>, topic: &str, partitions: &[MetadataResponsePartition]) -> BTreeMap<i32, i64> {
     let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     partitions.iter().for_each(|it| led.entry(it.leader_id).or_default().push(it.partition_index));
     let request = |partitions| DescribeLogDirsRequest {
         topics: Some(vec![DescribableLogDirTopic { topic: topic.into(), partitions }]),
     };
-    let told = survey.ask(led.into_iter().map(|(leader, partitions)| (leader, request(partitions))).collect()).await;
+    let told = survey.query_brokers(led.into_iter().map(|(leader, partitions)| (leader, request(partitions))).collect()).await;
     let topics = told.iter().flat_map(|(_, told)| &told.results).flat_map(|directory| &directory.topics);
     topics.flat_map(|topic| &topic.partitions).map(|it| (it.partition_index, it.partition_size)).collect()
 }
 
-pub(in crate::cli::console) async fn add_partitions(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn add_partitions(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (name, count) = (visit.read("topic", value::topic)?, visit.required_number("partitions")?);
     let topics = vec![CreatePartitionsTopic { name: name.as_str().into(), count, assignments: None }];
     let request = CreatePartitionsRequest { topics, timeout_ms: timeout_ms(client), validate_only: false };
-    for it in client.ask_controller(&request).await?.results {
+    for it in client.call_controller(&request).await?.results {
         ClientError::check(&format!("adding partitions to topic {name}"), it.error_code, it.error_message.as_deref())?;
     }
     done(format!("Topic {name} now has {count} partitions."), link("/topic", &[("topic", &name)]))
 }
 
-pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.read("topic", value::topic)?;
     if visit.field("confirm").trim() != name {
         return Err(Failure::Usage(format!("Nothing was deleted: type {name} to confirm.")));

@@ -6,11 +6,11 @@ use maud::{Markup, html};
 
 use super::tabs::timeout_ms;
 use crate::cli::client::{Client, ClientError};
-use crate::cli::console::lag::{Bounds, Offsets, Survey, in_topic, name_of};
+use crate::cli::console::lag::{PartitionBounds, Offsets, ClusterQuery, in_topic, name_of};
 use crate::cli::console::show::{
-    self, count, count_if_known, counted, group_link, input, state, table, tick, topic_link,
+    self, count, count_if_known, counted, group_link, input, state, table, checkbox, topic_link,
 };
-use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, link, page};
 use crate::cli::value;
 use crate::protocol::messages::CreateTopicsRequest;
 use crate::protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
@@ -19,12 +19,12 @@ use crate::protocol::messages::metadata::MetadataResponseTopic;
 /// The maximum number of groups listed per topic. The groups with the highest lag are shown.
 const GROUPS_NAMED_MAX: usize = 3;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (mut all, is_found) = (client.metadata(None, false).await?.topics, visit.finder());
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (mut all, is_found) = (client.metadata(None, false).await?.topics, visit.name_filter());
     all.retain(|topic| (visit.has("internal") || !topic.is_internal) && is_found(name_of(topic)));
     all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    let (topics, pager) = visit.part_of(&all);
-    let (names, mut survey) = (topics.iter().map(name_of).collect::<BTreeSet<_>>(), Survey::new(client));
+    let (topics, pager) = visit.paginate(&all);
+    let (names, mut survey) = (topics.iter().map(name_of).collect::<BTreeSet<_>>(), ClusterQuery::new(client));
     let groups = survey.groups().await;
     let offsets = survey.offsets(&groups, &|topic| names.contains(topic)).await;
     let bounds = survey.bounds(topics).await;
@@ -45,13 +45,13 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
         (input("Name", "topic", "", ""))
         (input("Partitions", "partitions", "", "the default"))
         (input("Replicas", "replicas", "", "the default"))
-        (tick("Compacted: keeps the last value of each key", "compacted", false))
+        (checkbox("Compacted: keeps the last value of each key", "compacted", false))
         button { "Create" }
     };
     let columns = ["Topic", "State", "#Partitions", "#Replicas", "#Offsets", "Groups and their lag"];
     let body = html! {
-        (visit.find_form("Name contains", &tick("Include internal topics", "internal", visit.has("internal"))))
-        (visit.folded_form("Create a topic", "/topics/create", &[], &controls))
+        (visit.search_form("Name contains", &checkbox("Include internal topics", "internal", visit.has("internal"))))
+        (visit.collapsed_form("Create a topic", "/topics/create", &[], &controls))
         div #topics data-live {
             (show::gaps(&survey.gaps))
             (table("Topics", &columns, &rows, "No topics found."))
@@ -71,7 +71,7 @@ fn health(topic: &MetadataResponseTopic) -> Markup {
     }
 }
 
-fn readers(topic: &str, offsets: &Offsets, bounds: &Bounds) -> Markup {
+fn readers(topic: &str, offsets: &Offsets, bounds: &PartitionBounds) -> Markup {
     let reading = offsets.iter().filter(|(_, offsets)| in_topic(offsets, topic).next().is_some());
     let mut lags: Vec<_> = reading.map(|(group, offsets)| (bounds.lag(in_topic(offsets, topic)), group)).collect();
     lags.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
@@ -81,7 +81,7 @@ fn readers(topic: &str, offsets: &Offsets, bounds: &Bounds) -> Markup {
     }
 }
 
-pub(in crate::cli::console) async fn create(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn create(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.read("topic", value::topic)?;
     let compact = CreatableTopicConfig { name: "cleanup.policy".into(), value: Some("compact".into()) };
     let topic = CreatableTopic {
@@ -92,7 +92,7 @@ pub(in crate::cli::console) async fn create(visit: &Visit, client: &mut Client) 
         configs: visit.has("compacted").then_some(compact).into_iter().collect(),
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: timeout_ms(client), validate_only: false };
-    for it in client.ask_controller(&request).await?.topics {
+    for it in client.call_controller(&request).await?.topics {
         ClientError::check(&format!("creating topic {name}"), it.error_code, it.error_message.as_deref())?;
     }
     done(format!("Topic {name} was created."), link("/topic", &[("topic", &name)]))

@@ -4,8 +4,8 @@ use maud::{Markup, html};
 
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
-use crate::cli::console::show::{count, input, table, tick, topic_link};
-use crate::cli::console::visit::{Outcome, Visit, page};
+use crate::cli::console::show::{count, input, table, checkbox, topic_link};
+use crate::cli::console::visit::{PageResult, PageRequest, page};
 use crate::cli::txn::hanging::{self, Scope};
 use crate::cli::txn::known::{self, with_retries};
 use crate::cli::value;
@@ -14,12 +14,12 @@ use crate::protocol::messages::ListTransactionsRequest;
 const OPEN: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 const PARTITIONS_NAMED_MAX: usize = 5;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
     let state_filters = OPEN.into_iter().filter(|_| !visit.has("ended")).map(Into::into).collect();
-    let (filter, is_found) = (ListTransactionsRequest { state_filters, ..Default::default() }, visit.finder());
-    let mut all = with_retries(client, async |client| known::all(client, &filter).await).await?;
+    let (filter, is_found) = (ListTransactionsRequest { state_filters, ..Default::default() }, visit.name_filter());
+    let mut all = with_retries(client, async |client| known::describe_all(client, &filter).await).await?;
     all.retain(|known| is_found(&known.told.transactional_id));
-    let (shown, pager) = visit.part_of(&all);
+    let (shown, pager) = visit.paginate(&all);
 
     let rows = html! {
         @for known in shown {
@@ -38,7 +38,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     let listed = html! { (table("Transactions", &columns, &rows, "No transactions found.")) (pager) };
     let hanging = if visit.has("hanging") { Some(hanging(visit, client).await?) } else { None };
     let body = html! {
-        (visit.find_form("Id contains", &tick("Include completed transactions", "ended", visit.has("ended"))))
+        (visit.search_form("Id contains", &checkbox("Include completed transactions", "ended", visit.has("ended"))))
         // Disable auto-refresh after a search for hanging transactions, because that search queries every partition.
         div #transactions data-live[hanging.is_none()] { (listed) }
         h2 { "Hanging transactions" }
@@ -49,7 +49,7 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     page("Transactions", body)
 }
 
-async fn hanging(visit: &Visit, client: &mut Client) -> Result<Markup, Failure> {
+async fn hanging(visit: &PageRequest, client: &mut Client) -> Result<Markup, Failure> {
     let topic =
         visit.read("hanging", |text| Some(text).filter(|text| !text.is_empty()).map(value::topic).transpose())?;
     let found = hanging::find(client, Scope { topic: topic.as_deref(), partition: None }).await?;

@@ -5,15 +5,15 @@ use maud::html;
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
 use crate::cli::console::show::{input, table};
-use crate::cli::console::visit::{Outcome, Visit, done, link, page};
+use crate::cli::console::visit::{PageResult, PageRequest, done, link, page};
 use crate::cli::user::{delete_password, describe, mechanisms, set_password};
 use crate::cli::value;
 
-pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) -> Outcome {
-    let (mut all, is_found) = (describe(client, None).await?, visit.finder());
+pub(in crate::cli::console) async fn show(visit: &PageRequest, client: &mut Client) -> PageResult {
+    let (mut all, is_found) = (describe(client, None).await?, visit.name_filter());
     all.retain(|it| is_found(&it.user));
     all.sort_by(|a, b| a.user.cmp(&b.user));
-    let (shown, pager) = visit.part_of(&all);
+    let (shown, pager) = visit.paginate(&all);
 
     let rows = html! {
         @for it in shown {
@@ -30,17 +30,17 @@ pub(in crate::cli::console) async fn show(visit: &Visit, client: &mut Client) ->
     };
     let delete = html! { (input("User (ACLs and quotas are kept)", "user", "", "")) button { "Delete" } };
     let body = html! {
-        (visit.find_form("Name contains", &html! {}))
+        (visit.search_form("Name contains", &html! {}))
         (table("Users", &["User", "Mechanisms", "More"], &rows, "No users found."))
         (pager)
         p.quiet { "This list excludes the admin user from the broker configuration, and users who authenticate with a certificate or token." }
-        (visit.folded_form("Create a user, or change a password", "/users/set", &[], &set))
-        (visit.folded_form("Delete a user", "/users/delete", &[], &delete))
+        (visit.collapsed_form("Create a user, or change a password", "/users/set", &[], &set))
+        (visit.collapsed_form("Delete a user", "/users/delete", &[], &delete))
     };
     page("Users", body)
 }
 
-pub(in crate::cli::console) async fn set(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn set(visit: &PageRequest, client: &mut Client) -> PageResult {
     let (name, password) = (visit.read("user", value::user)?, visit.field("password"));
     if password.is_empty() {
         return Err(Failure::Usage("password: must not be empty".to_owned()));
@@ -49,7 +49,7 @@ pub(in crate::cli::console) async fn set(visit: &Visit, client: &mut Client) -> 
     done(format!("The password of user {name} was set."), "/users".to_owned())
 }
 
-pub(in crate::cli::console) async fn delete(visit: &Visit, client: &mut Client) -> Outcome {
+pub(in crate::cli::console) async fn delete(visit: &PageRequest, client: &mut Client) -> PageResult {
     let name = visit.read("user", value::user)?;
     delete_password(client, &name, false).await?;
     done(format!("User {name} was deleted."), "/users".to_owned())

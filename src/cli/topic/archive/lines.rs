@@ -41,7 +41,7 @@ pub(super) enum Line {
 
 /// The header of an export: the topics and group offsets that precede the records.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::cli::topic) struct Head {
+pub(in crate::cli::topic) struct ExportHeader {
     pub(in crate::cli::topic) topics: Vec<Topic>,
     pub(in crate::cli::topic) groups: Vec<Group>,
 }

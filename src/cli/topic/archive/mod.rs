@@ -6,7 +6,7 @@ mod reader;
 mod source;
 mod writer;
 
-pub(super) use lines::{Configs, Group, GroupOffset, Head, Topic};
+pub(super) use lines::{Configs, Group, GroupOffset, ExportHeader, Topic};
 pub(super) use output::Output;
 pub(super) use reader::{Entry, Reader};
 pub(super) use source::Source;

@@ -35,12 +35,12 @@ impl Write for Sink {
 }
 
 /// A temporary file that is removed on drop unless it has been renamed to its destination.
-struct Partial {
+struct PartialFile {
     path: PathBuf,
     destination: PathBuf,
 }
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
     }
@@ -50,7 +50,7 @@ pub(in crate::cli::topic) struct Output {
     /// The file name, or `None` for standard output.
     name: Option<String>,
     sink: BufWriter<Sink>,
-    partial: Option<Partial>,
+    partial: Option<PartialFile>,
 }
 
 impl Output {
@@ -87,7 +87,7 @@ impl Output {
     }
 }
 
-fn open(path: Option<&Path>) -> io::Result<(Sink, Option<Partial>)> {
+fn open(path: Option<&Path>) -> io::Result<(Sink, Option<PartialFile>)> {
     let Some(path) = path else { return Ok((Sink::Plain(io::stdout().as_fd().try_clone_to_owned()?.into()), None)) };
     // Write directly to a device or named pipe, because a rename would replace it.
     let (file, partial) = if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
@@ -97,7 +97,7 @@ fn open(path: Option<&Path>) -> io::Result<(Sink, Option<Partial>)> {
         let beside = destination.with_added_extension(format!("{:08x}.partial", rand::random::<u32>()));
         // Make the file private, because the broker serves these records only to authorized clients.
         let file = File::options().write(true).create_new(true).mode(0o600).open(&beside)?;
-        (file, Some(Partial { path: beside, destination }))
+        (file, Some(PartialFile { path: beside, destination }))
     };
     let sink = match path.extension().and_then(OsStr::to_str) {
         Some("gz") => Sink::Gzip(Box::new(GzEncoder::new(file, flate2::Compression::default()))),

@@ -5,10 +5,10 @@ use std::io::Read;
 
 use serde::Deserialize;
 
-use super::lines::{Checksum, Head, LINE_MAX_BYTES, Line, MARK, VERSION};
+use super::lines::{Checksum, ExportHeader, LINE_MAX_BYTES, Line, MARK, VERSION};
 use crate::cli::connect::Failure;
-use crate::cli::decoded::{Decoded, without_end};
-use crate::cli::record_json::{self, Given};
+use crate::cli::decoded::{DecodingReader, strip_line_ending};
+use crate::cli::record_json::{self, ParsedRecord};
 use crate::cli::value;
 use crate::protocol::compression::Compression;
 use crate::protocol::record::Record;
@@ -27,9 +27,9 @@ pub(in crate::cli::topic) struct Entry {
 }
 
 pub(in crate::cli::topic) struct Reader {
-    pub(in crate::cli::topic) head: Head,
+    pub(in crate::cli::topic) head: ExportHeader,
     name: String,
-    text: Decoded<Box<dyn Read>>,
+    text: DecodingReader<Box<dyn Read>>,
     /// The most recently read line.
     line: Vec<u8>,
     /// The line number of `line`.
@@ -49,9 +49,9 @@ impl Reader {
     /// Opens an export, and reads and validates its header.
     pub(super) fn open(name: &str, input: Box<dyn Read>) -> Result<Self, Failure> {
         let mut reader = Self {
-            head: Head::default(),
+            head: ExportHeader::default(),
             name: name.to_owned(),
-            text: Decoded::new(input, None, "the file is corrupt"),
+            text: DecodingReader::new(input, None, "the file is corrupt"),
             line: Vec::new(),
             number: 1,
             checksum: Checksum::new(),
@@ -87,7 +87,7 @@ impl Reader {
         match first.map(|first| first.version) {
             Some(VERSION) => Ok(()),
             Some(other) => Err(format!("the file has format version {other}, but this ottla supports version {VERSION}: upgrade ottla")),
-            None if self.line.starts_with(MARK) => Err(self.damaged("invalid first line")),
+            None if self.line.starts_with(MARK) => Err(self.corruption_message("invalid first line")),
             None => Err(NO_EXPORT.to_owned()),
         }
     }
@@ -97,8 +97,8 @@ impl Reader {
             match self.read_line()? {
                 Some(Line::Topic(topic)) => self.head.topics.push(topic),
                 Some(Line::Group(group)) => self.head.groups.push(group),
-                Some(Line::Check { crc }) => break self.confirm(&crc)?,
-                _ => return Err(self.damaged("expected a topic, a group or a checksum")),
+                Some(Line::Check { crc }) => break self.verify_checksum(&crc)?,
+                _ => return Err(self.corruption_message("expected a topic, a group or a checksum")),
             }
         }
 
@@ -126,22 +126,22 @@ impl Reader {
         loop {
             match self.read_line()? {
                 None => {
-                    let given = record_json::parse(without_end(&self.line));
-                    let entry = given.and_then(|given| self.place(given).map_err(str::to_owned));
-                    return entry.map(Some).map_err(|problem| self.damaged(&problem));
+                    let given = record_json::parse(strip_line_ending(&self.line));
+                    let entry = given.and_then(|given| self.validate_entry(given).map_err(str::to_owned));
+                    return entry.map(Some).map_err(|problem| self.corruption_message(&problem));
                 }
                 Some(Line::Codec { name }) => {
-                    self.codec = Compression::from_name(&name).ok_or_else(|| self.damaged("unknown codec"))?;
+                    self.codec = Compression::from_name(&name).ok_or_else(|| self.corruption_message("unknown codec"))?;
                 }
-                Some(Line::Check { crc }) => self.confirm(&crc)?,
+                Some(Line::Check { crc }) => self.verify_checksum(&crc)?,
                 Some(Line::End { records, crc }) => {
-                    self.confirm(&crc)?;
+                    self.verify_checksum(&crc)?;
                     if records != self.records {
-                        return Err(self.damaged(&format!("there are {} records, not {records}", self.records)));
+                        return Err(self.corruption_message(&format!("there are {} records, not {records}", self.records)));
                     }
                     return self.read_rest().map(|()| None);
                 }
-                Some(_) => return Err(self.damaged("expected a record")),
+                Some(_) => return Err(self.corruption_message("expected a record")),
             }
         }
     }
@@ -149,7 +149,7 @@ impl Reader {
     /// Reads the next line and parses it as a metadata line. Returns `None` if it is a record.
     fn read_line(&mut self) -> Result<Option<Line>, String> {
         // Add the previous line to the checksum only now, because a checksum does not cover its own line.
-        self.checksum.add(without_end(&self.line));
+        self.checksum.add(strip_line_ending(&self.line));
         self.line.clear();
         if !self.text.read_line(&mut self.line, LINE_MAX_BYTES)? {
             return Err(format!("the file is truncated: it ends after line {}, without an end line", self.number));
@@ -158,7 +158,7 @@ impl Reader {
         if !self.line.starts_with(MARK) {
             return Ok(None);
         }
-        serde_json::from_slice(&self.line).map(Some).map_err(|error| self.damaged(&record_json::problem(&error)))
+        serde_json::from_slice(&self.line).map(Some).map_err(|error| self.corruption_message(&record_json::problem(&error)))
     }
 
     fn read_rest(&mut self) -> Result<(), String> {
@@ -171,7 +171,7 @@ impl Reader {
         Ok(())
     }
 
-    fn confirm(&mut self, crc: &str) -> Result<(), String> {
+    fn verify_checksum(&mut self, crc: &str) -> Result<(), String> {
         if crc != self.checksum.text() {
             let (from, to) = (self.confirmed + 1, self.number);
             return Err(format!("the file is corrupt or was edited in lines {from} to {to}: the checksum does not match"));
@@ -180,8 +180,8 @@ impl Reader {
         Ok(())
     }
 
-    fn place(&mut self, given: Given) -> Result<Entry, &'static str> {
-        let Given { topic: Some(name), partition: Some(partition), offset: Some(offset), .. } = &given else {
+    fn validate_entry(&mut self, given: ParsedRecord) -> Result<Entry, &'static str> {
+        let ParsedRecord { topic: Some(name), partition: Some(partition), offset: Some(offset), .. } = &given else {
             return Err("the record has no topic, partition or offset");
         };
         let (partition, offset) = (*partition, *offset);
@@ -204,8 +204,8 @@ impl Reader {
         Ok(Entry { topic: self.topic, partition, codec: self.codec, record })
     }
 
-    fn damaged(&self, problem: &str) -> String {
-        match without_end(&self.line).len() == self.line.len() {
+    fn corruption_message(&self, problem: &str) -> String {
+        match strip_line_ending(&self.line).len() == self.line.len() {
             true => format!("the file is truncated: it ends inside line {}", self.number),
             false => format!("the file is corrupt or was edited in line {}: {problem}", self.number),
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use flate2::bufread::MultiGzDecoder;
 
-use super::lines::Head;
+use super::lines::ExportHeader;
 use super::reader::Reader;
 use crate::cli::connect::Failure;
 use crate::cli::input_file::{InputFile, stdin};
@@ -56,7 +56,7 @@ impl Source {
     }
 
     /// Calls [`Source::read`], and fails if the file's header no longer equals `head`.
-    pub(in crate::cli::topic) fn read_again(&self, head: &Head, progress: &Progress) -> Result<Reader, Failure> {
+    pub(in crate::cli::topic) fn read_again(&self, head: &ExportHeader, progress: &Progress) -> Result<Reader, Failure> {
         let changed = || Failure::Data { what: self.name.clone(), problem: "the file changed during the import".to_owned() };
         Some(self.read(progress)?).filter(|reader| reader.head == *head).ok_or_else(changed)
     }

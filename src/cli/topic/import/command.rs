@@ -8,20 +8,20 @@ use serde_json::{Value, json};
 
 use super::args::Args;
 use super::configs::Plan;
-use super::contents::{self, Chosen, Contents, records};
+use super::contents::{self, SelectedTopics, TopicContents, records};
 use super::fingerprint::{self, first_difference};
 use super::groups;
-use super::target::{Target, refusal};
+use super::target::{Target, import_error};
 use crate::cli::client::Client;
 use crate::cli::connect::{Failure, Format, print_json, print_table};
 use crate::cli::host::now_ms;
 use crate::cli::produce::{Batcher, Sender};
 use crate::cli::progress::Progress;
-use crate::cli::stop::Stop;
-use crate::cli::topic::archive::{Entry, Group, GroupOffset, Head, Reader, Source};
+use crate::cli::stop::StopSignals;
+use crate::cli::topic::archive::{Entry, Group, GroupOffset, ExportHeader, Reader, Source};
 
 /// The number of records between yields to the runtime, so that signals are handled while records are being skipped.
-const RECORDS_A_TURN: u64 = 4096;
+const RECORDS_PER_YIELD: u64 = 4096;
 
 /// The target and config plan of each selected topic, in export order.
 type Plans = Vec<(Target, Plan)>;
@@ -38,10 +38,10 @@ pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
     let mut client = args.connect.client().await?;
     let plans = Box::pin(prepare(&mut client, args, (&source, &head), &mut chosen)).await?;
     if !args.dry_run {
-        let mut stop = Stop::new()?;
+        let mut stop = StopSignals::new()?;
         let imported = tokio::select! {
             biased;
-            () = stop.asked() => Err(Failure::Stopped),
+            () = stop.requested() => Err(Failure::Stopped),
             imported = Box::pin(import(client, args, (&source, &head), &chosen, &plans)) => imported,
         };
         if imported.is_err() {
@@ -55,7 +55,7 @@ pub(in crate::cli::topic) async fn run(args: &Args) -> Result<(), Failure> {
     report(args, &chosen)
 }
 
-fn choose(args: &Args, head: &Head) -> Result<Chosen, Failure> {
+fn choose(args: &Args, head: &ExportHeader) -> Result<SelectedTopics, Failure> {
     let names: Vec<&str> = head.topics.iter().map(|topic| topic.name.as_str()).collect();
     if let Some(missing) = args.topics.iter().find(|name| !names.contains(&name.as_str())) {
         return Err(Failure::NotFound(format!("the export has no topic {missing}; use --check to list its topics")));
@@ -65,12 +65,12 @@ fn choose(args: &Args, head: &Head) -> Result<Chosen, Failure> {
     for group in head.groups.iter().filter(|_| !args.no_groups) {
         groups.entry(&group.topic).or_default().push(group.clone());
     }
-    let mut chosen = Chosen::new();
+    let mut chosen = SelectedTopics::new();
     for (at, topic) in head.topics.iter().enumerate() {
         if args.topics.is_empty() || args.topics.contains(&topic.name) {
             let name = args.new_name.clone().unwrap_or_else(|| topic.name.clone());
             let groups = groups.remove(topic.name.as_str()).unwrap_or_default();
-            chosen.insert(at, Contents::new(topic.clone(), name, groups));
+            chosen.insert(at, TopicContents::new(topic.clone(), name, groups));
         }
     }
     if args.new_name.is_some() && chosen.len() != 1 {
@@ -83,12 +83,12 @@ fn choose(args: &Args, head: &Head) -> Result<Chosen, Failure> {
 async fn prepare(
     client: &mut Client,
     args: &Args,
-    (source, head): (&Source, &Head),
-    chosen: &mut Chosen,
+    (source, head): (&Source, &ExportHeader),
+    chosen: &mut SelectedTopics,
 ) -> Result<Plans, Failure> {
     let mut targets = Vec::new();
     for contents in chosen.values() {
-        let target = Target::look(client, args, contents).await?;
+        let target = Target::inspect(client, args, contents).await?;
         // Validate the configs early. The plan is recomputed once the record sizes are known.
         target.plan(client, args, contents).await?;
         targets.push(target);
@@ -107,7 +107,7 @@ async fn prepare(
                 "the records in partition {partition} are not a prefix of the export: delete the topic and import it \
                  again, or exclude it with --topic"
             );
-            return Err(refusal(&contents.name, problem));
+            return Err(import_error(&contents.name, problem));
         }
         let plan = target.plan(client, args, contents).await?;
         check_expiry(args, contents, &plan)?;
@@ -118,7 +118,7 @@ async fn prepare(
 }
 
 /// Fails if the export contains records older than the topic's retention. Records keep their timestamps, so retention would delete them within minutes.
-fn check_expiry(args: &Args, contents: &Contents, plan: &Plan) -> Result<(), Failure> {
+fn check_expiry(args: &Args, contents: &TopicContents, plan: &Plan) -> Result<(), Failure> {
     let (Some(oldest), Some(retention)) = (contents.oldest_timestamp, plan.retention_ms) else { return Ok(()) };
     let age = now_ms().saturating_sub(oldest);
     if age <= retention || args.allow_expiry {
@@ -129,14 +129,14 @@ fn check_expiry(args: &Args, contents: &Contents, plan: &Plan) -> Result<(), Fai
         "its oldest record is {age} old, and retention.ms={retention} keeps records for {kept}: \
          pass --config retention.ms=-1 to keep all records, or --allow-expiry to let the broker delete the old ones"
     );
-    Err(refusal(&contents.name, problem))
+    Err(import_error(&contents.name, problem))
 }
 
 async fn import(
     mut client: Client,
     args: &Args,
-    (source, head): (&Source, &Head),
-    chosen: &Chosen,
+    (source, head): (&Source, &ExportHeader),
+    chosen: &SelectedTopics,
     plans: &Plans,
 ) -> Result<(), Failure> {
     let progress = source.progress("importing");
@@ -161,7 +161,7 @@ async fn import(
                 "partition {partition} differs from the export, possibly because another producer is writing to it: stop that producer, \
                  delete the topic and import it again"
             );
-            return Err(refusal(&contents.name, problem));
+            return Err(import_error(&contents.name, problem));
         }
         groups::commit(&mut client, contents, keeps_later).await?;
     }
@@ -178,14 +178,14 @@ async fn write(
     batcher: &mut Batcher,
     (reader, next): (&mut Reader, &mut Option<Entry>),
     topic: usize,
-    contents: &Contents,
+    contents: &TopicContents,
 ) -> Result<(), Failure> {
     let mut present: BTreeMap<i32, i64> = contents.present.iter().map(|(index, it)| (*index, it.records)).collect();
     let mut turn = 0_u64;
     while let Some(entry) = next.take_if(|entry| entry.topic <= topic) {
         *next = reader.next()?;
         turn += 1;
-        if turn.is_multiple_of(RECORDS_A_TURN) {
+        if turn.is_multiple_of(RECORDS_PER_YIELD) {
             tokio::task::yield_now().await;
         }
         let Entry { partition, codec, record, .. } = &entry;
@@ -206,17 +206,17 @@ async fn write(
     Ok(batcher.flush().await?)
 }
 
-fn report(args: &Args, chosen: &Chosen) -> Result<(), Failure> {
+fn report(args: &Args, chosen: &SelectedTopics) -> Result<(), Failure> {
     let is_done = !args.check && !args.dry_run;
-    let written = |it: &Contents| if is_done { records(&it.whole) - records(&it.present) } else { 0 };
+    let written = |it: &TopicContents| if is_done { records(&it.whole) - records(&it.present) } else { 0 };
     if args.format == Format::Json {
-        let topic = |it: &Contents| {
+        let topic = |it: &TopicContents| {
             json!({"topic": it.name, "partitions": it.exported.partitions, "records": records(&it.whole),
                    "written": written(it), "groups": it.groups.iter().map(|group| offsets(it, group)).collect::<Vec<_>>()})
         };
         return print_json(&json!({"imported": is_done, "topics": chosen.values().map(topic).collect::<Vec<_>>()}));
     }
-    let row = |it: &Contents| {
+    let row = |it: &TopicContents| {
         let [partitions, records, written] =
             [it.exported.partitions.into(), records(&it.whole), written(it)].map(|number| number.to_string());
         [it.name.clone(), partitions, records, written, it.groups.len().to_string()]
@@ -224,7 +224,7 @@ fn report(args: &Args, chosen: &Chosen) -> Result<(), Failure> {
     print_table(["TOPIC", "PARTITIONS", "RECORDS", "WRITTEN", "GROUPS"], &chosen.values().map(row).collect::<Vec<_>>())
 }
 
-fn offsets(contents: &Contents, group: &Group) -> Value {
+fn offsets(contents: &TopicContents, group: &Group) -> Value {
     let offset = |it: &GroupOffset| {
         let offset = contents.translate(it.partition, it.offset);
         json!({"partition": it.partition, "exported_offset": it.offset, "offset": offset})

@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::args::Args;
-use super::contents::Contents;
+use super::contents::TopicContents;
 use crate::cli::topic::archive::Configs;
 use crate::protocol::batch::BATCH_BYTES_MAX;
 
 const BATCH_BYTES: usize = 256 << 10;
 const NO_LIMIT: &str = "9223372036854775807";
 /// The configs that make a topic accept any record unmodified and retain it forever.
-const OPEN: [(&str, &str); 6] = [
+const IMPORT_OVERRIDES: [(&str, &str); 6] = [
     ("cleanup.policy", "delete"),
     ("message.timestamp.after.max.ms", NO_LIMIT),
     ("message.timestamp.before.max.ms", NO_LIMIT),
@@ -25,14 +25,14 @@ const SIZES: [&str; 2] = ["max.message.bytes", "segment.bytes"];
 
 /// The effective value of a config on an existing topic, or the value that a new topic would get.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct EffectiveConfig {
     pub(super) value: String,
     /// Whether the value is a topic-level override rather than a default.
     pub(super) is_own: bool,
 }
 
 /// A topic's effective configs by name. Empty if the cluster does not report them.
-pub(super) type AllKnown = BTreeMap<String, Known>;
+pub(super) type EffectiveConfigs = BTreeMap<String, EffectiveConfig>;
 
 #[derive(Debug)]
 pub(super) struct Plan {
@@ -49,17 +49,17 @@ pub(super) struct Plan {
 }
 
 /// Returns the exported config overrides with `--skip-config` and `--config` applied.
-pub(super) fn own(args: &Args, contents: &Contents) -> Configs {
+pub(super) fn exported_overrides(args: &Args, contents: &TopicContents) -> Configs {
     let mut configs = contents.exported.configs.clone();
     configs.retain(|name, _| !args.skip_config.contains(name));
     configs.extend(args.config.iter().cloned());
     configs
 }
 
-pub(super) fn plan(args: &Args, contents: &Contents, known: &AllKnown) -> Plan {
+pub(super) fn plan(args: &Args, contents: &TopicContents, known: &EffectiveConfigs) -> Plan {
     let is_known = |name: &str| known.is_empty() || known.contains_key(name);
     let default = |name: &str| known.get(name).filter(|it| !it.is_own).map(|it| it.value.as_str());
-    let (mut after, mut notes) = (own(args, contents), Vec::new());
+    let (mut after, mut notes) = (exported_overrides(args, contents), Vec::new());
     for (name, value) in &contents.exported.inherited {
         let is_decided = after.contains_key(name) || args.skip_config.contains(name);
         if !is_decided && is_known(name) && default(name) != Some(value) {
@@ -77,13 +77,13 @@ pub(super) fn plan(args: &Args, contents: &Contents, known: &AllKnown) -> Plan {
     let needed = (largest + largest / 4 + 1024).min(BATCH_BYTES_MAX as usize);
 
     let mut during = after.clone();
-    let open = OPEN.into_iter().filter(|(name, value)| is_known(name) && in_force(name) != Some(value));
+    let open = IMPORT_OVERRIDES.into_iter().filter(|(name, value)| is_known(name) && in_force(name) != Some(value));
     during.extend(open.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let small = SIZES.into_iter().filter(|name| size(name).is_some_and(|limit| limit < needed));
     during.extend(small.map(|name| (name.to_owned(), needed.to_string())));
 
     // Also reset the temporary overrides that an interrupted import may have left on the topic.
-    let replaced = OPEN.into_iter().map(|(name, _)| name).chain(SIZES);
+    let replaced = IMPORT_OVERRIDES.into_iter().map(|(name, _)| name).chain(SIZES);
     let is_set = |name: &&str| during.contains_key(*name) || known.get(*name).is_some_and(|it| it.is_own);
     let unset: BTreeSet<_> = replaced.filter(is_set).filter(|it| !after.contains_key(*it)).map(str::to_owned).collect();
     if !args.resume {

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::fingerprint::{Fingerprint, Fingerprints};
 use crate::cli::connect::Failure;
 use crate::cli::produce::record_bytes;
-use crate::cli::topic::archive::{Entry, Group, Head, Source, Topic};
+use crate::cli::topic::archive::{Entry, Group, ExportHeader, Source, Topic};
 
 /// One exported topic, with the data collected for importing it.
 #[derive(Debug)]
-pub(super) struct Contents {
+pub(super) struct TopicContents {
     pub(super) exported: Topic,
     /// The name of the topic in the target cluster.
     pub(super) name: String,
@@ -28,9 +28,9 @@ pub(super) struct Contents {
 }
 
 /// The topics to import, keyed by their index in the export header.
-pub(super) type Chosen = BTreeMap<usize, Contents>;
+pub(super) type SelectedTopics = BTreeMap<usize, TopicContents>;
 
-impl Contents {
+impl TopicContents {
     pub(super) fn new(exported: Topic, name: String, groups: Vec<Group>) -> Self {
         let offsets = groups.iter().flat_map(|group| &group.offsets);
         Self {
@@ -79,7 +79,7 @@ pub(super) fn records(fingerprints: &Fingerprints) -> i64 {
 }
 
 /// Reads the whole export and fills in `chosen`. `head` is the header from an earlier read, which must not have changed.
-pub(super) fn read(source: &Source, head: &Head, chosen: &mut Chosen) -> Result<(), Failure> {
+pub(super) fn read(source: &Source, head: &ExportHeader, chosen: &mut SelectedTopics) -> Result<(), Failure> {
     let mut reader = source.read_again(head, &source.progress("checking"))?;
     while let Some(entry) = reader.next()? {
         if let Some(contents) = chosen.get_mut(&entry.topic) {

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
 use crate::cli::progress::Progress;
-use crate::cli::topic::patiently::patiently;
+use crate::cli::topic::patiently::retry_step;
 use crate::cli::topic::scan::{self, Scan};
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::record::Record;
@@ -33,7 +33,7 @@ impl Fingerprint {
 
 /// Reads all records of a topic and returns the fingerprint of each partition.
 pub(super) async fn of_topic(client: &mut Client, name: &str) -> Result<Fingerprints, Failure> {
-    let topic = patiently(client, async |client| Ok(client.topic(name, false).await?)).await?;
+    let topic = retry_step(client, async |client| Ok(client.topic(name, false).await?)).await?;
     let ranges = scan::ranges(client, name, true).await?;
     let progress = Progress::count(&format!("comparing {name}"), scan::offsets(&ranges));
     let mut found = Fingerprints::new();

@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::contents::{Chosen, Contents};
+use super::contents::{SelectedTopics, TopicContents};
 use crate::cli::client::Client;
 use crate::cli::connect::Failure;
 use crate::cli::group::offsets::{active_members, commit_with_metadata, committed};
-use crate::cli::topic::patiently::patiently;
+use crate::cli::topic::patiently::retry_step;
 use crate::cli::value::shown;
 
 /// Fails if a group has active members, because only its members can then commit offsets.
-pub(super) async fn check(client: &mut Client, chosen: &Chosen) -> Result<(), Failure> {
+pub(super) async fn check(client: &mut Client, chosen: &SelectedTopics) -> Result<(), Failure> {
     let names: BTreeSet<&String> = chosen.values().flat_map(|it| &it.groups).map(|group| &group.name).collect();
     for name in names {
-        if let Some(members) = patiently(client, async |client| active_members(client, name).await).await? {
+        if let Some(members) = retry_step(client, async |client| active_members(client, name).await).await? {
             let problem = format!("cannot set the offsets of an active group: stop {members}, or pass --no-groups");
             return Err(Failure::Data { what: format!("group {}", shown(name)), problem });
         }
@@ -22,9 +22,9 @@ pub(super) async fn check(client: &mut Client, chosen: &Chosen) -> Result<(), Fa
 }
 
 /// Commits the translated offsets. If `keeps_later` is set, a group that has consumed further since an earlier run keeps its offset.
-pub(super) async fn commit(client: &mut Client, contents: &Contents, keeps_later: bool) -> Result<(), Failure> {
+pub(super) async fn commit(client: &mut Client, contents: &TopicContents, keeps_later: bool) -> Result<(), Failure> {
     for group in &contents.groups {
-        patiently(client, async |client| {
+        retry_step(client, async |client| {
             let present = if keeps_later { committed(client, &group.name).await? } else { BTreeMap::new() };
             let mut offsets = BTreeMap::new();
             for exported in &group.offsets {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::log::disk::args::wide;
+use crate::log::disk::args::to_file_len;
 use crate::log::disk::mem_disk::chance::{Rng, Survival};
 
 /// The size of an atomic device write.
@@ -47,7 +47,7 @@ impl Image {
     fn cut(&mut self, len: u64) -> BTreeSet<u64> {
         self.len = len;
         let mut changed: BTreeSet<u64> = self.sectors.split_off(&len.div_ceil(SECTOR_BYTES)).into_keys().collect();
-        let tail = small(len % SECTOR_BYTES);
+        let tail = to_buffer_index(len % SECTOR_BYTES);
         if tail > 0
             && let Some(sector) = self.sectors.get_mut(&(len / SECTOR_BYTES))
             && sector[tail..].iter().any(|&byte| byte != 0)
@@ -63,7 +63,7 @@ impl Image {
     fn flip_bit(&mut self, pos: u64, bit: u32) {
         let n = pos / SECTOR_BYTES;
         let mut sector = self.sector(n);
-        sector[small(pos % SECTOR_BYTES)] ^= 1 << bit;
+        sector[to_buffer_index(pos % SECTOR_BYTES)] ^= 1 << bit;
         self.sectors.insert(n, Arc::new(sector));
     }
 }
@@ -123,7 +123,7 @@ pub(super) struct FileNode {
 }
 
 /// Converts a position within a sector or buffer to `usize`.
-fn small(n: u64) -> usize {
+fn to_buffer_index(n: u64) -> usize {
     usize::try_from(n).expect("a position within a buffer fits usize")
 }
 
@@ -148,12 +148,12 @@ impl FileNode {
     }
 
     /// Returns how many of the `len` bytes starting at `pos` can be written if the filesystem has `free` bytes left.
-    pub(super) fn fitting(&self, pos: u64, len: usize, free: u64) -> usize {
+    pub(super) fn bytes_that_fit(&self, pos: u64, len: usize, free: u64) -> usize {
         let mut left = free / BLOCK_BYTES;
-        for block in blocks_of(pos..pos + wide(len)) {
+        for block in blocks_of(pos..pos + to_file_len(len)) {
             if !self.blocks.contains(block) {
                 if left == 0 {
-                    return small((block * BLOCK_BYTES).saturating_sub(pos));
+                    return to_buffer_index((block * BLOCK_BYTES).saturating_sub(pos));
                 }
                 left -= 1;
             }
@@ -169,16 +169,16 @@ impl FileNode {
     pub(super) fn write(&mut self, pos: u64, data: &[u8], rng: &mut Rng, mut keep: impl FnMut() -> bool) {
         let mut at = 0;
         while at < data.len() {
-            let start = pos + wide(at);
-            let (n, offset) = (start / SECTOR_BYTES, small(start % SECTOR_BYTES));
+            let start = pos + to_file_len(at);
+            let (n, offset) = (start / SECTOR_BYTES, to_buffer_index(start % SECTOR_BYTES));
             let part = (SECTOR - offset).min(data.len() - at);
             if keep() {
-                self.touch(n, rng);
+                self.mark_dirty(n, rng);
                 let mut sector = if part == SECTOR { [0; SECTOR] } else { self.now.sector(n) };
                 sector[offset..offset + part].copy_from_slice(&data[at..at + part]);
                 self.now.sectors.insert(n, Arc::new(sector));
-                self.now.len = self.now.len.max(start + wide(part));
-                self.blocks.insert(blocks_of(start..start + wide(part)));
+                self.now.len = self.now.len.max(start + to_file_len(part));
+                self.blocks.insert(blocks_of(start..start + to_file_len(part)));
                 self.cold.remove(&(n / SECTORS_PER_BLOCK));
             }
             at += part;
@@ -187,7 +187,7 @@ impl FileNode {
     }
 
     /// Marks a sector dirty. If it was already dirty, this may first write back its previous contents, as the kernel could have done.
-    fn touch(&mut self, n: u64, rng: &mut Rng) {
+    fn mark_dirty(&mut self, n: u64, rng: &mut Rng) {
         self.lost.remove(&n);
         if !self.dirty.insert(n) && rng.coin() {
             self.device.copy_sector(n, &self.now);
@@ -201,10 +201,10 @@ impl FileNode {
 
     /// Reads into `buf`, stopping at the end of the file, and marks the pages read as cached.
     pub(super) fn read(&mut self, pos: u64, buf: &mut [u8]) -> usize {
-        let len = small(self.now.len.saturating_sub(pos).min(wide(buf.len())));
+        let len = to_buffer_index(self.now.len.saturating_sub(pos).min(to_file_len(buf.len())));
         self.copy_to(pos, &mut buf[..len]);
         if len > 0 && !self.cold.is_empty() {
-            for block in blocks_of(pos..pos + wide(len)) {
+            for block in blocks_of(pos..pos + to_file_len(len)) {
                 self.cold.remove(&block);
             }
         }
@@ -213,11 +213,11 @@ impl FileNode {
 
     /// Reads from the device image without marking any page as cached. Dirty sectors are read as if they had been written back.
     pub(super) fn read_device(&self, pos: u64, buf: &mut [u8]) -> usize {
-        let len = small(self.now.len.saturating_sub(pos).min(wide(buf.len())));
+        let len = to_buffer_index(self.now.len.saturating_sub(pos).min(to_file_len(buf.len())));
         let mut at = 0;
         while at < len {
-            let start = pos + wide(at);
-            let (n, offset) = (start / SECTOR_BYTES, small(start % SECTOR_BYTES));
+            let start = pos + to_file_len(at);
+            let (n, offset) = (start / SECTOR_BYTES, to_buffer_index(start % SECTOR_BYTES));
             let part = (SECTOR - offset).min(len - at);
             let image = if self.dirty.contains(&n) { &self.now } else { &self.device };
             buf[at..at + part].copy_from_slice(&image.sector(n)[offset..offset + part]);
@@ -236,8 +236,8 @@ impl FileNode {
     fn copy_to(&self, pos: u64, buf: &mut [u8]) {
         let (mut at, len) = (0, buf.len());
         while at < len {
-            let start = pos + wide(at);
-            let (n, offset) = (start / SECTOR_BYTES, small(start % SECTOR_BYTES));
+            let start = pos + to_file_len(at);
+            let (n, offset) = (start / SECTOR_BYTES, to_buffer_index(start % SECTOR_BYTES));
             let part = (SECTOR - offset).min(len - at);
             match self.now.sectors.get(&n) {
                 Some(sector) => buf[at..at + part].copy_from_slice(&sector[offset..offset + part]),
@@ -253,7 +253,7 @@ impl FileNode {
             let mut gone = self.now.clone().cut(len);
             gone.extend(self.device.sectors.range(len.div_ceil(SECTOR_BYTES)..).map(|(&n, _)| n));
             for n in gone {
-                self.touch(n, rng);
+                self.mark_dirty(n, rng);
             }
             self.now.cut(len);
             self.blocks.cut(len.div_ceil(BLOCK_BYTES));
@@ -268,7 +268,7 @@ impl FileNode {
     }
 
     /// Marks all pages of the file as cold, without losing any data.
-    pub(super) fn chill(&mut self) {
+    pub(super) fn mark_cold(&mut self) {
         self.cold = blocks_of(0..self.now.len).collect();
     }
 
@@ -337,7 +337,7 @@ impl FileNode {
             blocks,
             ..Self::default()
         };
-        file.chill();
+        file.mark_cold();
         file
     }
 

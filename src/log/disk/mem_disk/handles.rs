@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::Timestamp;
-use crate::log::disk::args::{check_dir, check_file, end_of, wide};
+use crate::log::disk::args::{check_dir, check_file, end_of, to_file_len};
 use crate::log::disk::mem_disk::chance::Survival;
 use crate::log::disk::mem_disk::file::{FileNode, SECTOR_BYTES};
 use crate::log::disk::mem_disk::state::{DirNode, Node, NodeId, Power, State};
@@ -16,7 +16,7 @@ use crate::log::disk::mem_disk::{Jobs, MemDisk, Op, Shared, lock, power_is_off};
 use crate::log::disk::{DirEntry, Disk, DiskFile, Job, Lane, Open, Space};
 
 /// The size that [`Disk::space`] reports for a disk without a capacity limit.
-const ENDLESS_BYTES: u64 = 1 << 50;
+const UNLIMITED_CAPACITY_BYTES: u64 = 1 << 50;
 const EIO: i32 = 5;
 
 impl State {
@@ -42,12 +42,12 @@ impl Disk for MemDisk {
         check_dir(dir)?;
         let ends = dir.match_indices('/').map(|(at, _)| at).chain([dir.len()]);
         for part in ends.map(|end| &dir[..end]).filter(|part| !part.is_empty()) {
-            let exists = self.shared.look(Op::CreateDir, &[], |state| match state.find(part) {
+            let exists = self.shared.run_traced(Op::CreateDir, &[], |state| match state.find(part) {
                 Ok(id) => state.dir_node(id).map(|_| true),
                 Err(_) => Ok(false),
             });
             if !exists? {
-                self.shared.change_whole(Op::CreateDir, part, |s| s.create(part, Node::Dir(DirNode::default())))?;
+                self.shared.change_atomically(Op::CreateDir, part, |s| s.create(part, Node::Dir(DirNode::default())))?;
             }
         }
         Ok(())
@@ -55,7 +55,7 @@ impl Disk for MemDisk {
 
     fn list(&self, dir: &str) -> io::Result<Vec<DirEntry>> {
         check_dir(dir)?;
-        self.shared.look(Op::List, &[], |state| {
+        self.shared.run_traced(Op::List, &[], |state| {
             let id = state.dir(dir)?;
             let names = &state.dir_node(id)?.now;
             Ok(names.iter().map(|(name, &id)| DirEntry { name: name.clone(), is_dir: state.is_dir(id) }).collect())
@@ -74,8 +74,8 @@ impl Disk for MemDisk {
             state.open(id).map(|()| id)
         };
         let node = match how {
-            Open::Existing | Open::ReadOnly => self.shared.look(Op::Open, &[], find)?,
-            Open::New => self.shared.change_whole(Op::Create, path, create)?,
+            Open::Existing | Open::ReadOnly => self.shared.run_traced(Op::Open, &[], find)?,
+            Open::New => self.shared.change_atomically(Op::Create, path, create)?,
         };
         let path = path.to_owned();
         Ok(Arc::new(MemFile { disk: self.clone(), node, path, writable: how != Open::ReadOnly }))
@@ -84,7 +84,7 @@ impl Disk for MemDisk {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         check_file(from)?;
         check_file(to)?;
-        self.shared.change_whole(Op::Rename, from, |state| {
+        self.shared.change_atomically(Op::Rename, from, |state| {
             state.trace.bytes(to.as_bytes());
             state.rename(from, to)
         })
@@ -92,7 +92,7 @@ impl Disk for MemDisk {
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
         check_file(path)?;
-        self.shared.change_whole(Op::Remove, path, |state| state.remove(path, false))
+        self.shared.change_atomically(Op::Remove, path, |state| state.remove(path, false))
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
@@ -108,13 +108,13 @@ impl Disk for MemDisk {
             let path = format!("{dir}/{}", entry.name);
             if entry.is_dir { self.remove_dir_all(&path)? } else { self.remove_file(&path)? }
         }
-        self.shared.change_whole(Op::Remove, dir, |state| state.remove(dir, true))
+        self.shared.change_atomically(Op::Remove, dir, |state| state.remove(dir, true))
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         check_dir(dir)?;
         let skipped = self.skips_sync(dir);
-        self.shared.change_whole(Op::SyncDir, dir, |state| {
+        self.shared.change_atomically(Op::SyncDir, dir, |state| {
             let id = state.dir(dir)?;
             state.counters.dir_syncs += 1;
             if state.count_sync()? {
@@ -130,7 +130,7 @@ impl Disk for MemDisk {
 
     fn rename_after_failure(&self, from: &str, to: &str) -> io::Result<()> {
         self.rename(from, to)?;
-        self.shared.change_whole(Op::SyncDir, "", |state| {
+        self.shared.change_atomically(Op::SyncDir, "", |state| {
             let id = state.dir("")?;
             if state.sync_failed && state.dies {
                 state.fail_sync_dir(id);
@@ -146,7 +146,7 @@ impl Disk for MemDisk {
         if state.power != Power::On {
             return Err(power_is_off());
         }
-        let total_bytes = state.capacity_bytes.unwrap_or(ENDLESS_BYTES);
+        let total_bytes = state.capacity_bytes.unwrap_or(UNLIMITED_CAPACITY_BYTES);
         Ok(Space { total_bytes, free_bytes: total_bytes.saturating_sub(state.used_bytes()) })
     }
 
@@ -158,11 +158,11 @@ impl Disk for MemDisk {
 
     fn lock(&self, path: &str) -> io::Result<Box<dyn Any + Send + Sync>> {
         check_file(path)?;
-        let exists = self.shared.look(Op::Lock, &[], |state| Ok(state.find(path).is_ok()))?;
+        let exists = self.shared.run_traced(Op::Lock, &[], |state| Ok(state.find(path).is_ok()))?;
         if !exists {
-            self.shared.change_whole(Op::Create, path, |state| state.create(path, Node::File(FileNode::default())))?;
+            self.shared.change_atomically(Op::Create, path, |state| state.create(path, Node::File(FileNode::default())))?;
         }
-        let node = self.shared.look(Op::Lock, &[], |state| {
+        let node = self.shared.run_traced(Op::Lock, &[], |state| {
             let id = state.find(path)?;
             if state.locks.insert(id) { Ok(id) } else { Err(ErrorKind::WouldBlock.into()) }
         })?;
@@ -170,7 +170,7 @@ impl Disk for MemDisk {
     }
 
     fn offload(&self, lane: Lane, job: Job) {
-        if self.shared.look(Op::Offload, &[lane as u64], |_| Ok(())).is_err() && self.is_gone() {
+        if self.shared.run_traced(Op::Offload, &[lane as u64], |_| Ok(())).is_err() && self.is_gone() {
             return;
         }
         match &self.shared.jobs {
@@ -232,13 +232,13 @@ impl DiskFile for MemFile {
     fn write_at(&self, pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> {
         self.check_writable()?;
         let data = bufs.iter().map(|buf| &**buf).collect::<Vec<&[u8]>>().concat();
-        end_of(pos, wide(data.len()))?;
+        end_of(pos, to_file_len(data.len()))?;
         self.disk.tear_if_due(&self.path);
         self.disk.shared.change(Op::Write, &[self.node, pos], |state, last| {
             state.trace.bytes(&data);
             let free = state.free_bytes();
-            let fits = state.file(self.node)?.fitting(pos, data.len(), free);
-            let sectors = pos / SECTOR_BYTES..(pos + wide(fits)).div_ceil(SECTOR_BYTES);
+            let fits = state.file(self.node)?.bytes_that_fit(pos, data.len(), free);
+            let sectors = pos / SECTOR_BYTES..(pos + to_file_len(fits)).div_ceil(SECTOR_BYTES);
             let torn = Survival::Some.survivors(&mut state.rng, if last { sectors.count() } else { 0 });
             let (file, rng) = state.file_mut(self.node)?;
             let mut torn = torn.into_iter();
@@ -246,23 +246,23 @@ impl DiskFile for MemFile {
             if fits < data.len() {
                 return Err(ErrorKind::StorageFull.into());
             }
-            state.counters.bytes_written += wide(data.len());
+            state.counters.bytes_written += to_file_len(data.len());
             Ok(())
         })
     }
 
     fn read_at(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
-        self.disk.shared.look(Op::Read, &[self.node, pos, wide(buf.len())], |state| {
+        self.disk.shared.run_traced(Op::Read, &[self.node, pos, to_file_len(buf.len())], |state| {
             let n = state.file_mut(self.node)?.0.read(pos, buf);
-            state.counters.bytes_read += wide(n);
+            state.counters.bytes_read += to_file_len(n);
             Ok(n)
         })
     }
 
     fn read_direct(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
-        self.disk.shared.look(Op::Read, &[self.node, pos, wide(buf.len())], |state| {
+        self.disk.shared.run_traced(Op::Read, &[self.node, pos, to_file_len(buf.len())], |state| {
             let n = state.file(self.node)?.read_device(pos, buf);
-            state.counters.bytes_read += wide(n);
+            state.counters.bytes_read += to_file_len(n);
             Ok(n)
         })
     }
@@ -293,8 +293,8 @@ impl DiskFile for MemFile {
     }
 
     fn view(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        let end = end_of(pos, wide(len))?;
-        self.disk.shared.look(Op::View, &[self.node, pos, wide(len)], |state| {
+        let end = end_of(pos, to_file_len(len))?;
+        self.disk.shared.run_traced(Op::View, &[self.node, pos, to_file_len(len)], |state| {
             let (file, _) = state.file_mut(self.node)?;
             assert!(end <= file.len(), "view {pos}..{end} is out of bounds for a file of {} bytes", file.len());
             Ok(file.copy(pos, len))
@@ -308,7 +308,7 @@ impl DiskFile for MemFile {
     }
 
     fn evict(&self) -> io::Result<()> {
-        self.disk.shared.look(Op::Evict, &[self.node], |state| {
+        self.disk.shared.run_traced(Op::Evict, &[self.node], |state| {
             state.file_mut(self.node)?.0.evict();
             Ok(())
         })

@@ -273,12 +273,12 @@ impl State {
         let all = std::mem::take(&mut self.unsynced);
         for (change, done) in all.into_iter().zip(done) {
             if done {
-                self.settle(&change);
+                self.make_durable(&change);
             } else {
                 self.unsynced.push(change);
             }
         }
-        self.forget_unreachable();
+        self.drop_unreachable();
     }
 
     /// Simulates a failed directory sync: the pending changes are marked clean without becoming durable.
@@ -288,7 +288,7 @@ impl State {
         }
     }
 
-    fn settle(&mut self, change: &NameChange) {
+    fn make_durable(&mut self, change: &NameChange) {
         if let Some((dir, name)) = &change.from {
             let names = &mut self.dir_mut(*dir).durable;
             if names.get(name) == Some(&change.node) {
@@ -301,7 +301,7 @@ impl State {
     }
 
     /// Drops the nodes that are not reachable from any directory entry or open handle.
-    fn forget_unreachable(&mut self) {
+    fn drop_unreachable(&mut self) {
         let mut seen = BTreeSet::new();
         let mut queue = vec![ROOT];
         for change in &self.unsynced {
@@ -323,7 +323,7 @@ impl State {
         let mut next = self.clone_for_restart();
         let kept = mercy.survivors(&mut next.rng, self.unsynced.len());
         for (change, _) in self.unsynced.iter().zip(kept).filter(|(_, kept)| *kept) {
-            next.settle(change);
+            next.make_durable(change);
         }
         next.unsynced.clear();
 
@@ -334,7 +334,7 @@ impl State {
                 Node::File(file) => *file = file.after_power_cut(mercy, rng),
             }
         }
-        next.forget_unreachable();
+        next.drop_unreachable();
         self.rng = next.rng.clone();
         next
     }

@@ -12,11 +12,11 @@ use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 
 use crate::log::disk::DiskFile;
-use crate::log::disk::args::{end_of, wide};
-use crate::log::disk::mmap::open_files::{SharedFile, Use, explain};
+use crate::log::disk::args::{end_of, to_file_len};
+use crate::log::disk::mmap::open_files::{SharedFile, FileAccess, map_quota_error};
 
 /// The maximum number of buffers that the kernel accepts in one vectored write.
-const BUFFERS_AT_ONCE: usize = 1024;
+const BUFFERS_PER_WRITE_MAX: usize = 1024;
 
 /// An open file of a [`MmapDisk`](crate::log::disk::mmap::MmapDisk).
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl MmapFile {
 }
 
 /// Converts a file range to start and end positions within a memory map.
-fn in_memory(pos: u64, len: u64) -> io::Result<(usize, usize)> {
+fn map_range(pos: u64, len: u64) -> io::Result<(usize, usize)> {
     let end = end_of(pos, len)?;
     match (usize::try_from(pos), usize::try_from(end)) {
         (Ok(start), Ok(end)) => Ok((start, end)),
@@ -53,7 +53,7 @@ fn write_all(file: &File, mut pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> 
             continue;
         }
         let written = if skip == 0 {
-            rustix::io::pwritev(file, &rest[..rest.len().min(BUFFERS_AT_ONCE)], pos)
+            rustix::io::pwritev(file, &rest[..rest.len().min(BUFFERS_PER_WRITE_MAX)], pos)
         } else {
             rustix::io::pwrite(file, &first[skip..], pos)
         };
@@ -61,10 +61,10 @@ fn write_all(file: &File, mut pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> 
             Ok(0) => return Err(ErrorKind::WriteZero.into()),
             Ok(written) => written,
             Err(Errno::INTR) => continue,
-            Err(error) => return Err(explain(error)),
+            Err(error) => return Err(map_quota_error(error)),
         };
 
-        pos += wide(written);
+        pos += to_file_len(written);
         while written > 0 {
             let here = written.min(rest[0].len() - skip);
             written -= here;
@@ -83,18 +83,18 @@ impl DiskFile for MmapFile {
     }
 
     fn write_at(&self, pos: u64, bufs: &[IoSlice<'_>]) -> io::Result<()> {
-        end_of(pos, bufs.iter().map(|buf| wide(buf.len())).sum())?;
+        end_of(pos, bufs.iter().map(|buf| to_file_len(buf.len())).sum())?;
         self.change(|file| write_all(file, pos, bufs))
     }
 
     fn read_at(&self, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
-        if end_of(pos, wide(buf.len())).is_err() {
+        if end_of(pos, to_file_len(buf.len())).is_err() {
             return Ok(0);
         }
         let file = self.entry.reader()?;
         let mut read = 0;
         while read < buf.len() {
-            match file.read_at(&mut buf[read..], pos + wide(read)) {
+            match file.read_at(&mut buf[read..], pos + to_file_len(read)) {
                 Ok(0) => break,
                 Ok(n) => read += n,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -110,7 +110,7 @@ impl DiskFile for MmapFile {
             Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
                 let read = self.read_at(pos, buf)?;
                 let file = self.entry.reader()?;
-                rustix::fs::fadvise(&*file, pos, NonZeroU64::new(wide(read)), Advice::DontNeed)?;
+                rustix::fs::fadvise(&*file, pos, NonZeroU64::new(to_file_len(read)), Advice::DontNeed)?;
                 Ok(read)
             }
             other => other,
@@ -125,17 +125,17 @@ impl DiskFile for MmapFile {
         if !self.writable {
             return Err(ErrorKind::PermissionDenied.into());
         }
-        let file = self.entry.descriptor(Use::Allocate)?;
-        rustix::fs::fallocate(&*file, FallocateFlags::KEEP_SIZE, pos, len).map_err(explain)
+        let file = self.entry.descriptor(FileAccess::Allocate)?;
+        rustix::fs::fallocate(&*file, FallocateFlags::KEEP_SIZE, pos, len).map_err(map_quota_error)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         end_of(0, len)?;
-        self.change(|file| file.set_len(len).map_err(explain))
+        self.change(|file| file.set_len(len).map_err(map_quota_error))
     }
 
     fn view(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        let (start, end) = in_memory(pos, wide(len))?;
+        let (start, end) = map_range(pos, to_file_len(len))?;
         if len == 0 {
             return Ok(Bytes::new());
         }
@@ -146,7 +146,7 @@ impl DiskFile for MmapFile {
     }
 
     fn resident(&self, pos: u64, len: u64) -> io::Result<bool> {
-        let (start, end) = in_memory(pos, len)?;
+        let (start, end) = map_range(pos, len)?;
         if len == 0 { Ok(true) } else { self.entry.map(end)?.resident(start, end) }
     }
 

@@ -8,14 +8,14 @@ use std::io::{self, ErrorKind};
 
 use bytes::Bytes;
 
-use crate::log::disk::args::wide;
+use crate::log::disk::args::to_file_len;
 
 /// A read-only memory map that starts at the beginning of a file. It may be longer than the file, to leave space for the file to grow.
 #[derive(Clone, Debug)]
 pub(super) struct Map(Bytes);
 
 /// The number of pages (1 MiB) that [`Map::resident`] queries per system call.
-const PAGES_AT_ONCE: usize = 256;
+const PAGES_PER_QUERY: usize = 256;
 
 unsafe extern "C" {
     /// See mincore(2). Writes one byte per page, whose lowest bit is set if the page is resident.
@@ -43,8 +43,8 @@ impl Map {
         let page = rustix::param::page_size();
         let mut at = start / page * page;
         while at < end {
-            let len = (end - at).min(PAGES_AT_ONCE * page);
-            let mut pages = [0_u8; PAGES_AT_ONCE];
+            let len = (end - at).min(PAGES_PER_QUERY * page);
+            let mut pages = [0_u8; PAGES_PER_QUERY];
             // SAFETY: `at` is page-aligned and `at..at+len` is within the map (asserted above), which `self` keeps alive. `pages` has one byte for each page in the range, because `len` is at most `PAGES_AT_ONCE` pages. mincore writes only to `pages` and does not read the mapped pages.
             let code = unsafe { mincore(self.0.as_ptr().add(at).cast_mut().cast(), len, pages.as_mut_ptr()) };
             if code != 0 {
@@ -70,6 +70,6 @@ impl Map {
 
 /// Returns the smallest multiple of `step` that covers both `end` and the whole file.
 pub(super) fn map_len(end: usize, file_bytes: u64, step: usize) -> io::Result<usize> {
-    let wanted = usize::try_from(file_bytes.max(wide(end))).map_err(|_| ErrorKind::InvalidInput)?;
+    let wanted = usize::try_from(file_bytes.max(to_file_len(end))).map_err(|_| ErrorKind::InvalidInput)?;
     wanted.checked_next_multiple_of(step).ok_or_else(|| ErrorKind::InvalidInput.into())
 }

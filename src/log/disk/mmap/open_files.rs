@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 
-use crate::log::disk::args::wide;
+use crate::log::disk::args::to_file_len;
 use crate::log::disk::mmap::map::{Map, map_len};
 use crate::log::disk::mmap::options::files_max;
 use crate::sync::{Mutex, order};
@@ -19,7 +19,7 @@ use crate::sync::{Mutex, order};
 /// The alignment of direct I/O reads, which must be at least the block size of any device.
 const DIRECT_ALIGN: usize = 4096;
 /// The maximum number of eviction candidates examined per [`Cache`] insertion. This keeps insertions fast when thousands of files must stay open.
-const LOOKS_AT_ONCE: usize = 64;
+const EVICTION_CANDIDATES_MAX: usize = 64;
 /// The number of open files that is always allowed. When the count exceeds both this and [`files_max`], the oldest files are synced and closed.
 const UNSYNCED_FILES: usize = 64;
 
@@ -30,7 +30,7 @@ pub(super) struct Shared {
     /// The device and inode numbers of the root directory.
     pub(super) root_id: (u64, u64),
     pub(super) map_step_bytes: usize,
-    pub(super) names: Mutex<Names, order::DiskNames>,
+    pub(super) names: Mutex<PathIndex, order::DiskNames>,
     pub(super) files: Cache,
     pub(super) maps: Cache,
     pub(super) sync_failed: AtomicBool,
@@ -38,7 +38,7 @@ pub(super) struct Shared {
 
 /// The open files, indexed by path. Lock order: acquire this lock before a file's `place` lock, and never while holding a file's `open` lock.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct PathIndex {
     entries: BTreeMap<String, Weak<SharedFile>>,
     prune_at: usize,
 }
@@ -85,7 +85,7 @@ impl OpenState {
 
 /// The kind of access that a descriptor is needed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Use {
+pub(super) enum FileAccess {
     Read,
     /// Preallocation. It writes no data, so it cannot cause a later writeback error.
     Allocate,
@@ -114,7 +114,7 @@ impl Cache {
     pub(super) fn admit(&self, entry: &Arc<SharedFile>, close: fn(&SharedFile) -> bool) {
         let mut queue = self.queue.lock();
         queue.push_back(Arc::downgrade(entry));
-        for _ in 0..LOOKS_AT_ONCE {
+        for _ in 0..EVICTION_CANDIDATES_MAX {
             if queue.len() <= self.limit {
                 return;
             }
@@ -129,7 +129,7 @@ impl Cache {
     fn surplus(&self) -> Vec<Weak<SharedFile>> {
         let mut queue = self.queue.lock();
         let surplus = queue.len().saturating_sub(files_max(self.limit).max(UNSYNCED_FILES));
-        queue.drain(..surplus.min(LOOKS_AT_ONCE)).collect()
+        queue.drain(..surplus.min(EVICTION_CANDIDATES_MAX)).collect()
     }
 
     /// Closes every descriptor that can be closed safely, even if it was used recently. Returns whether any entry was removed.
@@ -152,7 +152,7 @@ impl Cache {
 }
 
 /// Maps a quota error to `StorageFull`, because callers handle both the same way.
-pub(super) fn explain(error: impl Into<io::Error>) -> io::Error {
+pub(super) fn map_quota_error(error: impl Into<io::Error>) -> io::Error {
     let error = error.into();
     if error.kind() == ErrorKind::QuotaExceeded { io::Error::new(ErrorKind::StorageFull, error) } else { error }
 }
@@ -191,7 +191,7 @@ impl Shared {
     }
 }
 
-impl Names {
+impl PathIndex {
     pub(super) fn get(&self, path: &str) -> Option<Arc<SharedFile>> {
         self.entries.get(path).and_then(Weak::upgrade)
     }
@@ -214,7 +214,7 @@ impl Names {
     }
 
     /// Like [`Self::take`], but also marks the files as deleted, because a new file may reuse the same inode immediately.
-    pub(super) fn forget(&mut self, path: &str) -> Vec<(String, Weak<SharedFile>)> {
+    pub(super) fn mark_removed(&mut self, path: &str) -> Vec<(String, Weak<SharedFile>)> {
         let taken = self.take(path);
         for entry in taken.iter().filter_map(|(_, entry)| entry.upgrade()) {
             entry.set_removed(true);
@@ -339,24 +339,24 @@ impl SharedFile {
 
     /// Returns a descriptor for reading and syncing.
     pub(super) fn reader(self: &Arc<Self>) -> io::Result<Arc<File>> {
-        self.descriptor(Use::Read)
+        self.descriptor(FileAccess::Read)
     }
 
     /// Runs a modification of the file. The file counts as unsynced from before the modification until the end of a sync that starts after it.
     pub(super) fn change<T>(self: &Arc<Self>, act: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
-        let file = self.descriptor(Use::Change)?;
+        let file = self.descriptor(FileAccess::Change)?;
         let result = act(&file);
         self.written.fetch_add(1, Ordering::AcqRel);
         result
     }
 
-    pub(super) fn descriptor(self: &Arc<Self>, wanted: Use) -> io::Result<Arc<File>> {
+    pub(super) fn descriptor(self: &Arc<Self>, wanted: FileAccess) -> io::Result<Arc<File>> {
         if let Some(file) = self.current(&self.open.lock(), wanted) {
             return Ok(file);
         }
 
-        let writable = wanted != Use::Read;
-        let file = self.shared.with_descriptors(|| self.open_again(writable))?;
+        let writable = wanted != FileAccess::Read;
+        let file = self.shared.with_descriptors(|| self.reopen(writable))?;
         let fresh = Descriptor { file: Arc::new(file), writable };
 
         let mut open = self.open.lock();
@@ -373,16 +373,16 @@ impl SharedFile {
     }
 
     /// Returns the open descriptor if it allows the `wanted` access. A modification is counted while the lock is held, so that the descriptor cannot be closed.
-    fn current(&self, open: &OpenState, wanted: Use) -> Option<Arc<File>> {
-        let descriptor = open.file.as_ref().filter(|descriptor| descriptor.writable || wanted == Use::Read)?;
+    fn current(&self, open: &OpenState, wanted: FileAccess) -> Option<Arc<File>> {
+        let descriptor = open.file.as_ref().filter(|descriptor| descriptor.writable || wanted == FileAccess::Read)?;
         self.file_used.store(true, Ordering::Relaxed);
-        if wanted == Use::Change {
+        if wanted == FileAccess::Change {
             self.written.fetch_add(1, Ordering::AcqRel);
         }
         Some(Arc::clone(&descriptor.file))
     }
 
-    fn open_again(&self, writable: bool) -> io::Result<File> {
+    fn reopen(&self, writable: bool) -> io::Result<File> {
         self.open_by(OpenOptions::new().read(true).write(writable))
     }
 
@@ -403,15 +403,15 @@ impl SharedFile {
         let file = self.shared.with_descriptors(|| self.open_by(OpenOptions::new().read(true).custom_flags(direct)))?;
 
         // Direct I/O requires the position, length and buffer address to be aligned to the device block size.
-        let skip = usize::try_from(pos % wide(DIRECT_ALIGN)).expect("less than a block");
+        let skip = usize::try_from(pos % to_file_len(DIRECT_ALIGN)).expect("less than a block");
         let wanted = (skip + buf.len()).next_multiple_of(DIRECT_ALIGN);
         let mut memory = vec![0; wanted + DIRECT_ALIGN];
         let aligned = memory.as_ptr().align_offset(DIRECT_ALIGN);
         let memory = &mut memory[aligned..][..wanted];
 
-        let (from, mut read) = (pos - wide(skip), 0);
+        let (from, mut read) = (pos - to_file_len(skip), 0);
         while read < wanted {
-            match file.read_at(&mut memory[read..], from + wide(read)) {
+            match file.read_at(&mut memory[read..], from + to_file_len(read)) {
                 Ok(0) => break,
                 Ok(n) => read += n,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -436,7 +436,7 @@ impl SharedFile {
 
         let file = self.reader()?;
         let map =
-            Map::new(&file, map_len(end, file.metadata()?.len(), self.shared.map_step_bytes)?).map_err(explain)?;
+            Map::new(&file, map_len(end, file.metadata()?.len(), self.shared.map_step_bytes)?).map_err(map_quota_error)?;
 
         let mut open = self.open.lock();
         if let Some(other) = self.current_map(&open, end) {

@@ -14,12 +14,12 @@ use rustix::process::{Resource, Rlimit};
 use tempfile::TempDir;
 
 use crate::ids::{LogId, PartitionId, PartitionIndex, RaftIndex, Term, Timestamp, TopicId};
-use crate::log::disk::mmap::open_files::explain;
+use crate::log::disk::mmap::open_files::map_quota_error;
 use crate::log::disk::mmap::{MmapDisk, MmapOptions};
 use crate::log::disk::{Disk, DiskFile, Lane, Open};
-use crate::log::entry::{Body, NewEntry, RaftEntryKind};
+use crate::log::entry::{EntryBody, NewEntry, RaftEntryKind};
 use crate::log::journal::Journal;
-use crate::log::{Log, LogConfig, OpenAfter};
+use crate::log::{Log, LogConfig, PreviousShutdown};
 use crate::sync::{Mutex, threads};
 
 fn disk(options: MmapOptions) -> (TempDir, MmapDisk) {
@@ -162,12 +162,12 @@ fn files_that_rest_make_room_when_there_is_no_descriptor_left() {
 /// Opens the log of one partition.
 fn log(disk: &Arc<dyn Disk>, journal: &Arc<Journal>, partition: i32) -> Log {
     let id = PartitionId { topic: TopicId([1; 16]), partition: PartitionIndex(partition) };
-    let after = OpenAfter { clean: true };
+    let after = PreviousShutdown { clean: true };
     Log::open(Arc::clone(disk), Arc::clone(journal), id, LogConfig::default(), after).unwrap().0
 }
 
 fn append(log: &Log, index: u64) {
-    let body = Body::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
+    let body = EntryBody::Raft { kind: RaftEntryKind::Blank, body: Bytes::new() };
     let id = LogId { term: Term(1), index: RaftIndex(index) };
     log.append(&[NewEntry { id, body }]).unwrap();
 }
@@ -390,8 +390,8 @@ fn a_data_directory_is_gone_although_another_one_has_its_name() {
 #[test]
 fn a_full_quota_is_a_full_disk() {
     const EDQUOT: i32 = 122;
-    assert_eq!(explain(std::io::Error::from_raw_os_error(EDQUOT)).kind(), ErrorKind::StorageFull);
-    assert_eq!(explain(rustix::io::Errno::NOSPC).kind(), ErrorKind::StorageFull);
+    assert_eq!(map_quota_error(std::io::Error::from_raw_os_error(EDQUOT)).kind(), ErrorKind::StorageFull);
+    assert_eq!(map_quota_error(rustix::io::Errno::NOSPC).kind(), ErrorKind::StorageFull);
 }
 
 #[test]

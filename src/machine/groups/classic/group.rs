@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::Timestamp;
 use crate::machine::groups::answer::Effects;
-use crate::machine::groups::member::{Member, Waiting};
+use crate::machine::groups::member::{Member, WaitingRequest};
 use crate::machine::groups::record::{GroupValue, Phase, Record, group_key};
 use crate::machine::groups::setup::Limits;
 use crate::machine::groups::{Moment, Now};
@@ -124,14 +124,14 @@ impl Group {
         (group.generation, group.protocol_type) = (generation, Some(Text::from_static(CONSUMER)));
         group.state = if members.is_empty() { State::Empty } else { State::Stable };
         for member in members {
-            group.take_in(member);
+            group.insert_member(member);
         }
         group.leader = group.members.keys().next().cloned();
         group.protocol = group.select_protocol();
         group
     }
 
-    fn take_in(&mut self, member: Member) {
+    fn insert_member(&mut self, member: Member) {
         self.expiries.extend(member.expires.map(|at| (at, member.id.clone())));
         self.instances.extend(member.instance_id.clone().map(|instance| (instance, member.id.clone())));
         self.members.insert(member.id.clone(), member);
@@ -157,9 +157,9 @@ impl Group {
     }
 
     /// Fails all waiting requests with `REBALANCE_IN_PROGRESS`, which makes their members rejoin.
-    pub(in crate::machine::groups) fn refuse_all(&mut self, out: &mut Effects) {
+    pub(in crate::machine::groups) fn fail_waiting_requests(&mut self, out: &mut Effects) {
         for (id, member) in &mut self.members {
-            refuse_waiting(member.waiting.take(), id, ErrorCode::REBALANCE_IN_PROGRESS, out);
+            fail_waiting_request(member.waiting.take(), id, ErrorCode::REBALANCE_IN_PROGRESS, out);
         }
     }
 
@@ -189,7 +189,7 @@ impl Group {
 
         (group.protocol, group.leader) = (value.protocol, value.leader);
         for member in value.members {
-            group.take_in(Member::stored(member, group.protocol.as_ref(), now.moment));
+            group.insert_member(Member::stored(member, group.protocol.as_ref(), now.moment));
         }
 
         let wait = now.moment.after(group.rebalance_timeout_ms());
@@ -258,7 +258,7 @@ impl Group {
                 return ErrorCode::UNKNOWN_MEMBER_ID;
             };
             id
-        } else if self.forget_pending(member_id) {
+        } else if self.remove_pending_id(member_id) {
             self.complete_if_all_joined(now, out);
             return ErrorCode::NONE;
         } else {
@@ -275,7 +275,7 @@ impl Group {
     }
 
     /// Persists the group after members have left, so that a new coordinator does not wait for them to rejoin. This is unnecessary during the initial rebalance, when the members do not belong to a generation yet.
-    pub fn remember_leave(&self, codes: &[ErrorCode], out: &mut Effects) {
+    pub fn persist_after_leave(&self, codes: &[ErrorCode], out: &mut Effects) {
         let has_left = codes.iter().any(|code| !code.is_error());
         if has_left && matches!(self.join_wait, Some(JoinWait::Members { .. })) {
             self.mark_changed(out);
@@ -304,7 +304,7 @@ impl Group {
     }
 
     /// Records that a member was removed. `is_told` means that a waiting request of that member is being failed because of the removal.
-    pub(super) fn has_removed(&mut self, is_told: bool) {
+    pub(super) fn record_removal(&mut self, is_told: bool) {
         self.has_unstored_removal = true;
         self.must_store |= is_told;
     }
@@ -353,7 +353,7 @@ impl Group {
         self.expiries.extend(at.map(|at| (at, id.clone())));
     }
 
-    pub(super) fn forget_pending(&mut self, id: &Text) -> bool {
+    pub(super) fn remove_pending_id(&mut self, id: &Text) -> bool {
         let was_pending = self.pending.remove(id);
         if was_pending {
             self.expiries.retain(|(_, expiring)| expiring != id);
@@ -364,8 +364,8 @@ impl Group {
     pub(super) fn remove(&mut self, id: &Text, out: &mut Effects) {
         self.expire_at(id, None);
         let Some(member) = self.members.remove(id) else { return };
-        self.has_removed(member.waiting.is_some());
-        refuse_waiting(member.waiting, id, ErrorCode::UNKNOWN_MEMBER_ID, out);
+        self.record_removal(member.waiting.is_some());
+        fail_waiting_request(member.waiting, id, ErrorCode::UNKNOWN_MEMBER_ID, out);
         if let Some(instance) = member.instance_id {
             self.instances.remove(&instance);
         }
@@ -394,7 +394,7 @@ impl Group {
 
     /// Marks the group as changed, so that its record is written at the end of the current round.
     pub(super) fn mark_changed(&self, out: &mut Effects) {
-        out.changes(&self.id, || self.members.values().map(|member| member.bytes(self.protocol.as_ref())).sum());
+        out.mark_changed(&self.id, || self.members.values().map(|member| member.bytes(self.protocol.as_ref())).sum());
     }
 
     /// Returns the record that persists the group, and clears the flags that track unpersisted removals.
@@ -448,16 +448,16 @@ impl Group {
 }
 
 /// Fails a member's waiting request, if any, with `error_code`.
-pub(super) fn refuse_waiting(waiting: Option<Waiting>, id: &Text, error_code: ErrorCode, out: &mut Effects) {
+pub(super) fn fail_waiting_request(waiting: Option<WaitingRequest>, id: &Text, error_code: ErrorCode, out: &mut Effects) {
     match waiting {
-        Some(Waiting::Join(ticket)) => {
-            out.answer(ticket, JoinGroupResponse { error_code, member_id: id.clone(), ..Default::default() });
+        Some(WaitingRequest::Join(ticket)) => {
+            out.respond(ticket, JoinGroupResponse { error_code, member_id: id.clone(), ..Default::default() });
         }
-        Some(Waiting::Sync(ticket)) => out.answer(ticket, sync_refused(error_code)),
+        Some(WaitingRequest::Sync(ticket)) => out.respond(ticket, sync_error(error_code)),
         None => {}
     }
 }
 
-pub(super) fn sync_refused(error_code: ErrorCode) -> SyncGroupResponse {
+pub(super) fn sync_error(error_code: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code, ..Default::default() }
 }

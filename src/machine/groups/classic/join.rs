@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::group::{Group, JoinWait, State, refuse_waiting};
+use super::group::{Group, JoinWait, State, fail_waiting_request};
 use crate::machine::groups::answer::Effects;
-use crate::machine::groups::member::{Member, Waiting};
+use crate::machine::groups::member::{Member, WaitingRequest};
 use crate::machine::groups::setup::{GROUP_BYTES_MAX, Limits};
 use crate::machine::groups::{Now, Ticket};
 use crate::protocol::error_code::ErrorCode;
@@ -47,7 +47,7 @@ pub struct JoinRequest {
 }
 
 impl JoinRequest {
-    pub(in crate::machine::groups) fn refused(&self, error_code: ErrorCode) -> JoinGroupResponse {
+    pub(in crate::machine::groups) fn error_response(&self, error_code: ErrorCode) -> JoinGroupResponse {
         JoinGroupResponse { error_code, member_id: self.member_id.clone(), ..Default::default() }
     }
 }
@@ -55,13 +55,13 @@ impl JoinRequest {
 impl Group {
     /// Handles JoinGroup for a new or rejoining member.
     pub fn join(&mut self, now: Now, limits: &Limits, join: JoinRequest, out: &mut Effects) {
-        if !self.has_room(&join.member_id, limits) || self.bytes_with(&join) > GROUP_BYTES_MAX {
+        if !self.has_capacity(&join.member_id, limits) || self.bytes_with(&join) > GROUP_BYTES_MAX {
             let refused =
-                JoinGroupResponse { member_id: Text::default(), ..join.refused(ErrorCode::GROUP_MAX_SIZE_REACHED) };
-            return out.answer(join.ticket, refused);
+                JoinGroupResponse { member_id: Text::default(), ..join.error_response(ErrorCode::GROUP_MAX_SIZE_REACHED) };
+            return out.respond(join.ticket, refused);
         }
         if !self.shares_protocol(&join) {
-            return out.answer(join.ticket, join.refused(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
+            return out.respond(join.ticket, join.error_response(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
         }
 
         if join.member_id.is_empty() {
@@ -72,7 +72,7 @@ impl Group {
         self.complete_if_all_joined(now, out);
     }
 
-    fn has_room(&self, member_id: &Text, limits: &Limits) -> bool {
+    fn has_capacity(&self, member_id: &Text, limits: &Limits) -> bool {
         // Pending member IDs count toward the limit, because their clients may still join.
         if member_id.is_empty() && self.pending.len() + self.members.len() >= limits.members_max {
             return false;
@@ -104,7 +104,7 @@ impl Group {
         if self.members.is_empty() {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
         }
-        let is_known_to_all = |name: &Text| self.members.values().all(|member| member.knows(name));
+        let is_known_to_all = |name: &Text| self.members.values().all(|member| member.supports(name));
         self.protocol_type.as_ref() == Some(&join.protocol_type)
             && join.protocols.iter().any(|(name, _)| is_known_to_all(name))
     }
@@ -118,8 +118,8 @@ impl Group {
                 let session_ms = u64::try_from(join.session_timeout_ms).unwrap_or(0);
                 self.pending.insert(given.clone());
                 self.expiries.insert((now.moment.after(session_ms), given.clone()));
-                let told = JoinGroupResponse { member_id: given, ..join.refused(ErrorCode::MEMBER_ID_REQUIRED) };
-                out.answer(join.ticket, told);
+                let told = JoinGroupResponse { member_id: given, ..join.error_response(ErrorCode::MEMBER_ID_REQUIRED) };
+                out.respond(join.ticket, told);
             }
             None => {
                 let id = join.new_id.clone();
@@ -131,21 +131,21 @@ impl Group {
 
     fn join_known(&mut self, now: Now, limits: &Limits, join: JoinRequest, out: &mut Effects) {
         if self.pending.contains(&join.member_id) && join.instance_id.is_none() {
-            self.forget_pending(&join.member_id);
+            self.remove_pending_id(&join.member_id);
             let id = join.member_id.clone();
             self.add(now, id, join);
             return self.rebalance(now, limits, out);
         }
         if let Err(code) = self.check_member(&join.member_id, join.instance_id.as_ref()) {
-            return out.answer(join.ticket, join.refused(code));
+            return out.respond(join.ticket, join.error_response(code));
         }
 
         let is_leader = self.leader.as_ref() == Some(&join.member_id);
         let is_same = self.members[&join.member_id].protocols == join.protocols;
         match self.state {
             // The member is retrying because it missed the JoinGroup response for this generation.
-            State::Completing if is_same => self.tell_generation(&join, is_leader, out),
-            State::Stable if is_same && !is_leader => self.tell_generation(&join, false, out),
+            State::Completing if is_same => self.respond_with_generation(&join, is_leader, out),
+            State::Stable if is_same && !is_leader => self.respond_with_generation(&join, false, out),
             _ => {
                 let id = join.member_id.clone();
                 self.update(&id, join, out);
@@ -154,14 +154,14 @@ impl Group {
         }
     }
 
-    fn tell_generation(&self, join: &JoinRequest, with_members: bool, out: &mut Effects) {
+    fn respond_with_generation(&self, join: &JoinRequest, with_members: bool, out: &mut Effects) {
         let members = if with_members { self.joined_members() } else { Vec::new() };
-        let told = JoinGroupResponse { members, ..self.joined(join.member_id.clone()) };
-        out.answer(join.ticket, told);
+        let told = JoinGroupResponse { members, ..self.join_response(join.member_id.clone()) };
+        out.respond(join.ticket, told);
     }
 
     /// Builds the JoinGroup response for a member of the current generation.
-    pub(super) fn joined(&self, member_id: Text) -> JoinGroupResponse {
+    pub(super) fn join_response(&self, member_id: Text) -> JoinGroupResponse {
         JoinGroupResponse {
             generation_id: self.generation,
             protocol_type: self.protocol_type.clone(),
@@ -193,7 +193,7 @@ impl Group {
             session_timeout_ms,
             protocols: join.protocols,
             assignment: Bytes::new(),
-            waiting: Some(Waiting::Join(join.ticket)),
+            waiting: Some(WaitingRequest::Join(join.ticket)),
             is_new: true,
             synced: true,
             expires: None,
@@ -221,8 +221,8 @@ impl Group {
         (member.client_id, member.client_host) = (join.client_id, join.client_host);
 
         let is_new = member.is_new;
-        let before = member.waiting.replace(Waiting::Join(join.ticket));
-        refuse_waiting(before, id, ErrorCode::REBALANCE_IN_PROGRESS, out);
+        let before = member.waiting.replace(WaitingRequest::Join(join.ticket));
+        fail_waiting_request(before, id, ErrorCode::REBALANCE_IN_PROGRESS, out);
         if !is_new {
             self.expire_at(id, None);
         }
@@ -233,8 +233,8 @@ impl Group {
         let id = join.new_id.clone();
         let leader_before = self.leader.clone().unwrap_or_default();
         let mut member = self.members.remove(old).expect("every instance ID maps to a member");
-        self.has_removed(member.waiting.is_some());
-        refuse_waiting(member.waiting.take(), old, ErrorCode::FENCED_INSTANCE_ID, out);
+        self.record_removal(member.waiting.is_some());
+        fail_waiting_request(member.waiting.take(), old, ErrorCode::FENCED_INSTANCE_ID, out);
         self.expiries.retain(|(_, expiring)| expiring != old);
 
         member.id = id.clone();
@@ -257,11 +257,11 @@ impl Group {
         let is_leader = self.leader.as_ref() == Some(&id);
         let told = if can_skip_assignment {
             let members = if is_leader { self.joined_members() } else { Vec::new() };
-            JoinGroupResponse { members, skip_assignment: is_leader, ..self.joined(id) }
+            JoinGroupResponse { members, skip_assignment: is_leader, ..self.join_response(id) }
         } else {
             // Report the previous leader ID. If the member saw itself as the leader, it would compute new assignments that the other members would never receive.
-            JoinGroupResponse { leader: leader_before, ..self.joined(id) }
+            JoinGroupResponse { leader: leader_before, ..self.join_response(id) }
         };
-        out.answer(ticket, told);
+        out.respond(ticket, told);
     }
 }

@@ -1,8 +1,8 @@
 //! Rebalances, which advance a classic group to its next generation.
 
-use super::group::{Group, JoinWait, State, sync_refused};
+use super::group::{Group, JoinWait, State, sync_error};
 use crate::machine::groups::answer::Effects;
-use crate::machine::groups::member::{Member, Waiting};
+use crate::machine::groups::member::{Member, WaitingRequest};
 use crate::machine::groups::setup::Limits;
 use crate::machine::groups::{Moment, Now, Ticket};
 use crate::protocol::error_code::ErrorCode;
@@ -32,7 +32,7 @@ impl Group {
         }
 
         if self.join_wait.is_some_and(|wait| wait.at() <= heard_until) {
-            self.waited_for_members(now, limits, out);
+            self.handle_join_timeout(now, limits, out);
         }
 
         if self.sync_by.is_some_and(|by| by <= heard_until) {
@@ -47,7 +47,7 @@ impl Group {
         }
     }
 
-    fn waited_for_members(&mut self, now: Now, limits: &Limits, out: &mut Effects) {
+    fn handle_join_timeout(&mut self, now: Now, limits: &Limits, out: &mut Effects) {
         match self.join_wait {
             Some(JoinWait::Initial { remaining_ms, more: true, .. }) if remaining_ms > 0 => {
                 let delay_ms = limits.initial_delay_ms.min(remaining_ms);
@@ -65,11 +65,11 @@ impl Group {
             return;
         }
         if self.state == State::Completing {
-            let waiting: Vec<(Text, Ticket)> = self.waiting_for_shares().collect();
+            let waiting: Vec<(Text, Ticket)> = self.waiting_for_assignment().collect();
             for (id, ticket) in waiting {
                 self.members.get_mut(&id).expect("a waiting member exists").waiting = None;
                 self.renew_session(&id, now);
-                out.answer(ticket, sync_refused(ErrorCode::REBALANCE_IN_PROGRESS));
+                out.respond(ticket, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
             }
         }
 
@@ -127,20 +127,20 @@ impl Group {
             member.synced = false;
         }
         self.mark_changed(out);
-        self.tell_all(now, out);
+        self.send_join_responses(now, out);
     }
 
-    fn tell_all(&mut self, now: Now, out: &mut Effects) {
+    fn send_join_responses(&mut self, now: Now, out: &mut Effects) {
         let mut everybody = self.joined_members();
         let ids: Vec<Text> = self.members.keys().cloned().collect();
         for id in ids {
             let member = self.members.get_mut(&id).expect("the member exists");
-            let Some(Waiting::Join(ticket)) = member.waiting else { continue };
+            let Some(WaitingRequest::Join(ticket)) = member.waiting else { continue };
             (member.waiting, member.is_new) = (None, false);
             self.renew_session(&id, now);
             let is_leader = self.leader.as_ref() == Some(&id);
             let members = if is_leader { std::mem::take(&mut everybody) } else { Vec::new() };
-            out.answer(ticket, JoinGroupResponse { members, ..self.joined(id) });
+            out.respond(ticket, JoinGroupResponse { members, ..self.join_response(id) });
         }
     }
 
@@ -158,7 +158,7 @@ impl Group {
     /// Selects the protocol with the most votes among the protocols that all members support.
     pub(super) fn select_protocol(&self) -> Option<Text> {
         let first = self.members.values().next()?;
-        let is_known_to_all = |name: &&Text| self.members.values().all(|member| member.knows(name));
+        let is_known_to_all = |name: &&Text| self.members.values().all(|member| member.supports(name));
         let candidates: Vec<Text> =
             first.protocols.iter().map(|(name, _)| name).filter(is_known_to_all).cloned().collect();
         let votes = |name: &Text| self.members.values().filter(|member| member.vote(&candidates) == Some(name)).count();

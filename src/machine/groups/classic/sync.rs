@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::group::{Group, MemberIdentity, State, refuse_waiting, sync_refused};
+use super::group::{Group, MemberIdentity, State, fail_waiting_request, sync_error};
 use crate::machine::groups::answer::Effects;
-use crate::machine::groups::member::Waiting;
+use crate::machine::groups::member::WaitingRequest;
 use crate::machine::groups::setup::GROUP_BYTES_MAX;
 use crate::machine::groups::{Now, Ticket};
 use crate::protocol::error_code::ErrorCode;
@@ -41,27 +41,27 @@ impl Group {
         // Kafka returns this error when the group record is too large for the offsets topic.
         let too_large = || if share_bytes > GROUP_BYTES_MAX { Err(ErrorCode::UNKNOWN_SERVER_ERROR) } else { Ok(()) };
         if let Err(code) = checked.and_then(|()| too_large()) {
-            return out.answer(ticket, sync_refused(code));
+            return out.respond(ticket, sync_error(code));
         }
 
         let id = member.member_id;
         match self.state {
-            State::Empty => out.answer(ticket, sync_refused(ErrorCode::UNKNOWN_MEMBER_ID)),
-            State::Preparing => out.answer(ticket, sync_refused(ErrorCode::REBALANCE_IN_PROGRESS)),
+            State::Empty => out.respond(ticket, sync_error(ErrorCode::UNKNOWN_MEMBER_ID)),
+            State::Preparing => out.respond(ticket, sync_error(ErrorCode::REBALANCE_IN_PROGRESS)),
             State::Completing => {
-                self.has_synced(&id);
+                self.mark_synced(&id);
                 let waiting = &mut self.members.get_mut(&id).expect("the member was validated").waiting;
-                let before = waiting.replace(Waiting::Sync(ticket));
-                refuse_waiting(before, &id, ErrorCode::REBALANCE_IN_PROGRESS, out);
+                let before = waiting.replace(WaitingRequest::Sync(ticket));
+                fail_waiting_request(before, &id, ErrorCode::REBALANCE_IN_PROGRESS, out);
                 self.expire_at(&id, None);
                 if self.leader.as_ref() == Some(&id) {
                     self.store_assignments(now, assignments, out);
                 }
             }
             State::Stable => {
-                self.has_synced(&id);
+                self.mark_synced(&id);
                 self.renew_session(&id, now);
-                out.answer(ticket, self.assignment_of(&id));
+                out.respond(ticket, self.assignment_of(&id));
             }
         }
     }
@@ -76,17 +76,17 @@ impl Group {
         self.since = now.wall;
         self.mark_changed(out);
 
-        let waiting: Vec<(Text, Ticket)> = self.waiting_for_shares().collect();
+        let waiting: Vec<(Text, Ticket)> = self.waiting_for_assignment().collect();
         for (id, ticket) in waiting {
             self.members.get_mut(&id).expect("a waiting member exists").waiting = None;
             self.renew_session(&id, now);
-            out.answer(ticket, self.assignment_of(&id));
+            out.respond(ticket, self.assignment_of(&id));
         }
     }
 
-    pub(super) fn waiting_for_shares(&self) -> impl Iterator<Item = (Text, Ticket)> {
+    pub(super) fn waiting_for_assignment(&self) -> impl Iterator<Item = (Text, Ticket)> {
         self.members.values().filter_map(|member| match member.waiting {
-            Some(Waiting::Sync(ticket)) => Some((member.id.clone(), ticket)),
+            Some(WaitingRequest::Sync(ticket)) => Some((member.id.clone(), ticket)),
             _ => None,
         })
     }
@@ -100,7 +100,7 @@ impl Group {
         }
     }
 
-    fn has_synced(&mut self, id: &Text) {
+    fn mark_synced(&mut self, id: &Text) {
         self.members.get_mut(id).expect("the member was validated").synced = true;
         if self.members.values().all(|member| member.synced) {
             self.sync_by = None;

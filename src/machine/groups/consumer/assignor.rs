@@ -99,7 +99,7 @@ fn range(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> Vec<Par
 }
 
 /// The working state of the uniform assignor.
-struct Shares<'a> {
+struct UniformAssignment<'a> {
     readers: &'a [Subscriber<'a>],
     of: Vec<Partitions>,
     sizes: Vec<usize>,
@@ -109,11 +109,11 @@ struct Shares<'a> {
 
 fn uniform(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> (Vec<Partitions>, usize) {
     let Some(first) = readers.first() else { return (Vec::new(), 0) };
-    let mut shares = Shares::kept(readers, counts);
+    let mut shares = UniformAssignment::kept(readers, counts);
     let reads_same =
         |reader: &Subscriber<'_>| std::ptr::eq(reader.topics, first.topics) || reader.topics == first.topics;
     if readers.iter().all(reads_same) {
-        shares.level();
+        shares.equalize();
         return (shares.of, 0);
     }
 
@@ -122,12 +122,12 @@ fn uniform(readers: &[Subscriber<'_>], counts: &BTreeMap<TopicId, i32>) -> (Vec<
         reader.topics.iter().for_each(|topic| readers_of.entry(*topic).or_default().push(at));
     }
     let mut steps = readers_of.values().map(Vec::len).sum();
-    steps += shares.hand_out(&readers_of);
+    steps += shares.assign_unassigned(&readers_of);
     steps += shares.balance(&readers_of);
     (shares.of, steps)
 }
 
-impl<'a> Shares<'a> {
+impl<'a> UniformAssignment<'a> {
     /// Starts from the previous assignments, keeping the partitions that still exist and whose topic the member still subscribes to.
     fn kept(readers: &'a [Subscriber<'a>], counts: &BTreeMap<TopicId, i32>) -> Self {
         let mut taken: BTreeSet<(TopicId, i32)> = BTreeSet::new();
@@ -154,7 +154,7 @@ impl<'a> Shares<'a> {
     }
 
     /// Equalizes the members' partition counts. Requires that all members have the same subscription.
-    fn level(&mut self) {
+    fn equalize(&mut self) {
         let members = self.readers.len();
         let total = self.free.len() + self.sizes.iter().sum::<usize>();
         let (each, mut extra) = (total / members, total % members);
@@ -180,13 +180,13 @@ impl<'a> Shares<'a> {
         for (at, most) in most.iter().enumerate() {
             while self.sizes[at] < *most {
                 let Some(partition) = self.free.pop() else { return };
-                self.give(at, partition);
+                self.add_partition(at, partition);
             }
         }
     }
 
     /// Assigns each unassigned partition to its least loaded subscriber, starting with the topics that have the fewest subscribers. Returns the number of steps taken.
-    fn hand_out(&mut self, readers_of: &BTreeMap<TopicId, Vec<usize>>) -> usize {
+    fn assign_unassigned(&mut self, readers_of: &BTreeMap<TopicId, Vec<usize>>) -> usize {
         let mut free = std::mem::take(&mut self.free);
         free.sort_by_key(|(topic, partition)| (readers_of[topic].len(), *topic, *partition));
         let mut steps = 0;
@@ -194,7 +194,7 @@ impl<'a> Shares<'a> {
             let readers = &readers_of[&partition.0];
             steps += readers.len();
             let least = readers.iter().copied().min_by_key(|at| (self.sizes[*at], *at));
-            self.give(least.expect("the topic has a subscriber"), partition);
+            self.add_partition(least.expect("the topic has a subscriber"), partition);
         }
         steps
     }
@@ -214,8 +214,8 @@ impl<'a> Shares<'a> {
                         steps += others.len();
                         let least = others.iter().copied().min_by_key(|at| (self.sizes[*at], *at));
                         let Some(to) = least.filter(|to| self.sizes[*to] + 1 < self.sizes[from]) else { break };
-                        let Some(partition) = self.take_of(from, topic) else { break };
-                        self.give(to, partition);
+                        let Some(partition) = self.take_from_topic(from, topic) else { break };
+                        self.add_partition(to, partition);
                         moved = true;
                     }
                 }
@@ -226,17 +226,17 @@ impl<'a> Shares<'a> {
         }
     }
 
-    fn give(&mut self, at: usize, (topic, partition): (TopicId, i32)) {
+    fn add_partition(&mut self, at: usize, (topic, partition): (TopicId, i32)) {
         self.of[at].entry(topic).or_default().insert(partition);
         self.sizes[at] += 1;
     }
 
     fn take_last(&mut self, at: usize) -> Option<(TopicId, i32)> {
         let topic = *self.of[at].keys().next_back()?;
-        self.take_of(at, topic)
+        self.take_from_topic(at, topic)
     }
 
-    fn take_of(&mut self, at: usize, topic: TopicId) -> Option<(TopicId, i32)> {
+    fn take_from_topic(&mut self, at: usize, topic: TopicId) -> Option<(TopicId, i32)> {
         let partitions = self.of[at].get_mut(&topic)?;
         let partition = partitions.pop_last()?;
         if partitions.is_empty() {
@@ -262,14 +262,14 @@ mod tests {
         TopicId([number; 16])
     }
 
-    struct World {
+    struct TestGroup {
         ids: Vec<Text>,
         topics: Vec<BTreeSet<TopicId>>,
         counts: BTreeMap<TopicId, i32>,
         has: Vec<Partitions>,
     }
 
-    impl World {
+    impl TestGroup {
         /// Creates one member for each subscription.
         fn new(reads: &[&[u8]], counts: &[(u8, i32)]) -> Self {
             Self {
@@ -326,7 +326,7 @@ mod tests {
 
     #[test]
     fn uniform_is_even_and_moves_as_little_as_that_allows() {
-        let mut world = World::new(&[&[1, 2]], &[(1, 6), (2, 4), (3, 9)]);
+        let mut world = TestGroup::new(&[&[1, 2]], &[(1, 6), (2, 4), (3, 9)]);
         assert_eq!(world.assign(Assignor::Uniform), 10);
         world.join(&[1, 2]);
         assert_eq!((world.assign(Assignor::Uniform), world.sizes()), (5, vec![5, 5]));
@@ -345,7 +345,7 @@ mod tests {
     #[test]
     fn more_members_than_partitions_leave_some_without() {
         let reads: Vec<&[u8]> = vec![&[1]; 5];
-        let mut world = World::new(&reads, &[(1, 3)]);
+        let mut world = TestGroup::new(&reads, &[(1, 3)]);
         for assignor in [Assignor::Uniform, Assignor::Range] {
             world.assign(assignor);
             assert_eq!(world.sizes(), [1, 1, 1, 0, 0]);
@@ -354,14 +354,14 @@ mod tests {
 
     #[test]
     fn uniform_is_as_even_as_what_members_read_allows() {
-        let mut world = World::new(&[&[1, 2], &[1], &[2]], &[(1, 4), (2, 2)]);
+        let mut world = TestGroup::new(&[&[1, 2], &[1], &[2]], &[(1, 4), (2, 2)]);
         world.assign(Assignor::Uniform);
         assert_eq!(world.sizes(), [2, 2, 2]);
         world.join(&[1]);
         world.assign(Assignor::Uniform);
         assert!(world.sizes().iter().all(|size| (1..=2).contains(size)), "{:?}", world.sizes());
         // The only subscriber of a topic gets all of its partitions.
-        let mut world = World::new(&[&[1], &[1, 2]], &[(1, 2), (2, 9)]);
+        let mut world = TestGroup::new(&[&[1], &[1, 2]], &[(1, 2), (2, 9)]);
         world.assign(Assignor::Uniform);
         assert_eq!(world.sizes(), [2, 9]);
     }
@@ -374,7 +374,7 @@ mod tests {
             (draw >> 8) % below
         };
         for assignor in [Assignor::Uniform, Assignor::Range] {
-            let mut world = World::new(&[&[1]], &[(1, 5), (2, 12), (3, 1)]);
+            let mut world = TestGroup::new(&[&[1]], &[(1, 5), (2, 12), (3, 1)]);
             for _ in 0..300 {
                 match next(5) {
                     0 if world.ids.len() > 1 => {
@@ -392,7 +392,7 @@ mod tests {
                 }
                 world.assign(assignor);
                 if world.ids.len() > 12 {
-                    world = World::new(&[&[1], &[2, 3]], &[(1, 5), (2, 12), (3, 1)]);
+                    world = TestGroup::new(&[&[1], &[2, 3]], &[(1, 5), (2, 12), (3, 1)]);
                 }
             }
         }
@@ -400,7 +400,7 @@ mod tests {
 
     #[test]
     fn range_shares_topics_out_alike_and_static_members_stay_in_place() {
-        let mut world = World::new(&[&[1, 2], &[1, 2]], &[(1, 3), (2, 3)]);
+        let mut world = TestGroup::new(&[&[1, 2], &[1, 2]], &[(1, 3), (2, 3)]);
         world.assign(Assignor::Range);
         let of = |partitions: &[i32]| -> Partitions {
             [1, 2].into_iter().map(|it| (topic(it), partitions.iter().copied().collect())).collect()

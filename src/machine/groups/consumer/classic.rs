@@ -68,11 +68,11 @@ impl Group {
         let id = if is_unknown { join.new_consumer_id.clone() } else { join.member_id.clone() };
         let (says, subscription) = self.check_join(&id, join, limits)?;
         if join.must_know_id && is_unknown && join.instance_id.is_none() {
-            return Ok(JoinGroupResponse { member_id: id, ..join.refused(ErrorCode::MEMBER_ID_REQUIRED) });
+            return Ok(JoinGroupResponse { member_id: id, ..join.error_response(ErrorCode::MEMBER_ID_REQUIRED) });
         }
 
         let is_new = self.ensure_member(&id, join.instance_id.as_ref(), out);
-        let reads_others = self.describe_member(now, &id, says, None, is_new, topics, out);
+        let reads_others = self.update_member(now, &id, says, None, is_new, topics, out);
         self.refresh_topics(now, reads_others, topics, out);
         self.compute_target_if_due(now, topics, out);
         let owned = by_id(&subscription.owned, topics);
@@ -110,7 +110,7 @@ impl Group {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
         if join.instance_id.is_some() && !join.member_id.is_empty() {
-            self.known(id, join.instance_id.as_ref()).map_err(|refusal| refusal.code)?;
+            self.find_member(id, join.instance_id.as_ref()).map_err(|refusal| refusal.code)?;
         }
 
         let first = join.protocols.first().ok_or(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)?;
@@ -159,7 +159,7 @@ impl Group {
 
         let id = sync.member.member_id.clone();
         if self.epoch > member.current.epoch && member.current.state != State::Revoking {
-            self.has_to_rejoin(now, &id);
+            self.start_rejoin_timer(now, &id);
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
 
@@ -191,7 +191,7 @@ impl Group {
         let session_ms = session_ms(member);
         self.set_timers(&of.member_id, |timers| timers.session = Some(now.moment.after(session_ms)));
         if joins {
-            self.has_to_rejoin(now, &of.member_id);
+            self.start_rejoin_timer(now, &of.member_id);
         }
         if joins { ErrorCode::REBALANCE_IN_PROGRESS } else { ErrorCode::NONE }
     }
@@ -208,7 +208,7 @@ impl Group {
         let mut code_of = |(id, instance): &(Text, Option<Text>)| {
             let owner = instance.as_ref().and_then(|instance| self.instances.get(instance));
             let id = if id.is_empty() { owner.unwrap_or(id) } else { id };
-            match self.known(id, instance.as_ref()) {
+            match self.find_member(id, instance.as_ref()) {
                 Ok(_) => {
                     found.insert(id.clone());
                     ErrorCode::NONE
@@ -222,7 +222,7 @@ impl Group {
     }
 
     fn classic_member(&self, of: &MemberIdentity) -> Result<&Member, ErrorCode> {
-        let member = self.known(&of.member_id, of.instance_id.as_ref()).map_err(|refusal| refusal.code)?;
+        let member = self.find_member(&of.member_id, of.instance_id.as_ref()).map_err(|refusal| refusal.code)?;
         if !member.is_classic() {
             return Err(ErrorCode::UNKNOWN_MEMBER_ID);
         }
@@ -242,7 +242,7 @@ impl Group {
         missing.any(|partition| self.owners.contains_key(&partition))
     }
 
-    fn has_to_rejoin(&mut self, now: Now, id: &Text) {
+    fn start_rejoin_timer(&mut self, now: Now, id: &Text) {
         let at = now.moment.after(self.members[id].rebalance_timeout_ms());
         self.set_timers(id, |timers| {
             timers.rejoin.get_or_insert(at);

@@ -5,60 +5,60 @@ use std::collections::BTreeSet;
 use super::super::Effects;
 use super::super::classic::MemberIdentity;
 use super::super::offsets::OffsetReader;
-use super::super::record::{Part, part_key};
+use super::super::record::{GroupPart, part_key};
 use super::Heartbeat;
 use super::record::Partitions;
-use super::test_kit::{Client, Kit, REBALANCE_MS, SESSION_MS, client, group, of, texts};
+use super::test_kit::{Client, Harness, REBALANCE_MS, SESSION_MS, client, group, of, texts};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 
 #[test]
 fn the_first_member_has_everything_at_once() {
-    let mut kit = Kit::new(&[("t", 3), ("u", 2)]);
+    let mut kit = Harness::new(&[("t", 3), ("u", 2)]);
     let mut a = client("a");
-    let told = kit.told(a.beat());
+    let told = kit.send(a.request());
     assert_eq!((told.member_epoch, told.heartbeat_interval_ms, told.member_id.as_deref()), (2, 5_000, Some("a")));
-    assert!(a.take(&told));
+    assert!(a.apply(&told));
     assert_eq!(a.numbers(), [0, 1, 2]);
     assert_eq!(kit.described().group_state, "Stable");
-    let again = kit.told(Heartbeat { owned: None, ..a.beat() });
+    let again = kit.send(Heartbeat { owned: None, ..a.request() });
     assert_eq!((again.member_epoch, again.assignment), (2, None), "an unchanged assignment is not resent");
 }
 
 #[test]
 fn a_partition_changes_hands_when_it_was_given_up() {
-    let mut kit = Kit::new(&[("t", 4)]);
+    let mut kit = Harness::new(&[("t", 4)]);
     let (mut a, mut b) = (client("a"), client("b"));
-    kit.beat(&mut a);
-    let told = kit.told(b.beat());
+    kit.poll(&mut a);
+    let told = kit.send(b.request());
     assert_eq!(told.heartbeat_interval_ms, 502, "a waiting member gets a short heartbeat interval");
-    b.take(&told);
+    b.apply(&told);
     assert_eq!((b.numbers(), b.epoch), (vec![], 3), "all partitions are still owned by `a`");
     let before = a.clone();
-    assert!(kit.beat(&mut a));
+    assert!(kit.poll(&mut a));
     assert_eq!((a.numbers().len(), a.epoch), (2, 2), "`a` must revoke half of its partitions at its old epoch");
-    assert!(!kit.beat(&mut b), "`a` has not acknowledged the revocation");
-    let still = kit.told(Heartbeat { owned: Some(before.has), ..a.beat() });
+    assert!(!kit.poll(&mut b), "`a` has not acknowledged the revocation");
+    let still = kit.send(Heartbeat { owned: Some(before.has), ..a.request() });
     assert_eq!((still.member_epoch, still.assignment), (2, None));
-    assert!(!kit.beat(&mut b));
-    kit.beat(&mut a);
+    assert!(!kit.poll(&mut b));
+    kit.poll(&mut a);
     assert_eq!(a.epoch, 3);
-    assert!(kit.beat(&mut b));
+    assert!(kit.poll(&mut b));
     assert_eq!((b.numbers().len(), kit.described().group_state.as_ref()), (2, "Stable"));
 }
 
 #[test]
 fn whoever_takes_over_knows_where_everybody_is() {
-    let mut kit = Kit::new(&[("t", 6)]);
+    let mut kit = Harness::new(&[("t", 6)]);
     let (mut a, mut b, mut c) = (client("a"), client("b"), client("c"));
     for step in 0..40 {
         kit.take_over();
-        kit.beat(&mut a);
+        kit.poll(&mut a);
         if step > 3 {
-            kit.beat(&mut b);
+            kit.poll(&mut b);
         }
         if step > 6 {
-            kit.beat(&mut c);
+            kit.poll(&mut c);
         }
     }
     assert_eq!(kit.settle(&mut [&mut a, &mut b, &mut c]), 0);
@@ -71,66 +71,66 @@ fn whoever_takes_over_knows_where_everybody_is() {
 
 #[test]
 fn who_is_silent_is_out_and_who_does_not_give_up_too() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     let (mut a, mut b) = (client("a"), client("b"));
     kit.settle(&mut [&mut a]);
     kit.settle(&mut [&mut a, &mut b]);
     kit.pass(SESSION_MS - 1);
-    kit.beat(&mut b);
+    kit.poll(&mut b);
     kit.pass(1);
-    assert_eq!(kit.told(a.beat()).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
+    assert_eq!(kit.send(a.request()).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
     kit.settle(&mut [&mut b]);
     assert_eq!(b.numbers(), [0, 1]);
     // `b` keeps sending heartbeats but never revokes its partitions.
     a = client("a");
-    kit.beat(&mut a);
+    kit.poll(&mut a);
     let all = b.has.clone();
     for _ in 0..REBALANCE_MS / 5_000 {
-        let told = kit.told(Heartbeat { owned: Some(all.clone()), ..b.beat() });
+        let told = kit.send(Heartbeat { owned: Some(all.clone()), ..b.request() });
         assert_eq!((told.error_code, told.member_epoch), (ErrorCode::NONE, b.epoch));
-        kit.beat(&mut a);
+        kit.poll(&mut a);
         kit.pass(5_000);
     }
-    assert_eq!(kit.told(b.beat()).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
+    assert_eq!(kit.send(b.request()).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
     kit.settle(&mut [&mut a]);
     assert_eq!(a.numbers(), [0, 1]);
 }
 
 #[test]
 fn a_lost_answer_does_no_harm_and_a_wrong_epoch_is_fenced() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     let mut a = client("a");
-    let lost = kit.told(a.beat());
-    let again = kit.told(a.beat());
+    let lost = kit.send(a.request());
+    let again = kit.send(a.request());
     assert_eq!((&again.member_epoch, &again.assignment), (&lost.member_epoch, &lost.assignment));
-    a.take(&again);
+    a.apply(&again);
     for epoch in [a.epoch + 1, i32::MAX] {
-        let fenced = kit.told(Heartbeat { epoch, ..a.beat() });
+        let fenced = kit.send(Heartbeat { epoch, ..a.request() });
         assert_eq!(fenced.error_code, ErrorCode::FENCED_MEMBER_EPOCH);
     }
     let mut b = client("b");
-    kit.beat(&mut b);
-    kit.beat(&mut a);
+    kit.poll(&mut b);
+    kit.poll(&mut a);
     let old = a.clone();
     kit.settle(&mut [&mut a, &mut b]);
     // The previous epoch is accepted if the member reports only partitions that are still assigned to it.
-    assert_eq!(kit.told(old.beat()).error_code, ErrorCode::NONE);
+    assert_eq!(kit.send(old.request()).error_code, ErrorCode::NONE);
     let all = Partitions::from([(*a.has.keys().next().unwrap(), BTreeSet::from([0, 1]))]);
-    assert_eq!(kit.told(Heartbeat { owned: Some(all), ..old.beat() }).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
-    assert_eq!(kit.told(Heartbeat { owned: None, ..old.beat() }).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
+    assert_eq!(kit.send(Heartbeat { owned: Some(all), ..old.request() }).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
+    assert_eq!(kit.send(Heartbeat { owned: None, ..old.request() }).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
 }
 
 #[test]
 fn a_fenced_member_joins_again_at_once() {
-    let mut kit = Kit::new(&[("t", 4)]);
+    let mut kit = Harness::new(&[("t", 4)]);
     let (mut a, mut b, mut c) = (client("a"), client("b"), client("c"));
     kit.settle(&mut [&mut a]);
     kit.settle(&mut [&mut a, &mut b]);
     kit.settle(&mut [&mut a, &mut b, &mut c]);
-    assert_eq!(kit.told(Heartbeat { epoch: a.epoch + 1, ..a.beat() }).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
+    assert_eq!(kit.send(Heartbeat { epoch: a.epoch + 1, ..a.request() }).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
     let (epoch, had) = (a.epoch, a.numbers());
     a = client("a");
-    kit.beat(&mut a);
+    kit.poll(&mut a);
     assert_eq!((a.epoch, a.numbers()), (epoch, had), "the member gets its epoch and assignment back");
     assert_eq!(kit.described().group_state, "Stable");
     // `a` rejoins while it must revoke half of its partitions. A joining member owns nothing, so `b` gets that half immediately.
@@ -139,17 +139,17 @@ fn a_fenced_member_joins_again_at_once() {
     kit.leave(&c, -1);
     kit.settle(&mut [&mut a]);
     b = client("b");
-    kit.beat(&mut b);
-    kit.beat(&mut a);
+    kit.poll(&mut b);
+    kit.poll(&mut a);
     a = client("a");
-    kit.beat(&mut a);
-    assert!(kit.beat(&mut b));
+    kit.poll(&mut a);
+    assert!(kit.poll(&mut b));
     assert_eq!((a.numbers().len(), b.numbers().len(), a.epoch), (2, 2, b.epoch));
 }
 
 #[test]
 fn members_leave_and_the_last_one_leaves_an_empty_group() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     let (mut a, mut b) = (client("a"), client("b"));
     kit.settle(&mut [&mut a]);
     kit.settle(&mut [&mut a, &mut b]);
@@ -168,41 +168,41 @@ fn members_leave_and_the_last_one_leaves_an_empty_group() {
 
 #[test]
 fn a_static_member_comes_back_to_what_it_had() {
-    let mut kit = Kit::new(&[("t", 4)]);
+    let mut kit = Harness::new(&[("t", 4)]);
     let (mut a, mut b) = (Client { instance: Some("i"), ..client("a") }, client("b"));
     kit.settle(&mut [&mut a]);
     kit.settle(&mut [&mut a, &mut b]);
     let (epoch, had) = (kit.described().group_epoch, a.has.clone());
     let mut new = Client { id: "a2", epoch: 0, has: Partitions::new(), ..a.clone() };
-    assert_eq!(kit.told(new.beat()).error_code, ErrorCode::UNRELEASED_INSTANCE_ID, "the old member has not left");
+    assert_eq!(kit.send(new.request()).error_code, ErrorCode::UNRELEASED_INSTANCE_ID, "the old member has not left");
     assert_eq!(kit.leave(&a, -2), ErrorCode::NONE);
-    assert_eq!(kit.told(a.beat()).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
-    assert!(!kit.beat(&mut b), "the static member's partitions are not reassigned");
+    assert_eq!(kit.send(a.request()).error_code, ErrorCode::FENCED_MEMBER_EPOCH);
+    assert!(!kit.poll(&mut b), "the static member's partitions are not reassigned");
     kit.take_over();
-    assert!(kit.beat(&mut new));
+    assert!(kit.poll(&mut new));
     assert_eq!((&new.has, kit.described().group_epoch), (&had, epoch), "no rebalance");
-    assert_eq!(kit.told(a.beat()).error_code, ErrorCode::FENCED_INSTANCE_ID);
+    assert_eq!(kit.send(a.request()).error_code, ErrorCode::FENCED_INSTANCE_ID);
     assert_eq!(
-        kit.told(Heartbeat { instance_id: Some("j".into()), ..a.beat() }).error_code,
+        kit.send(Heartbeat { instance_id: Some("j".into()), ..a.request() }).error_code,
         ErrorCode::UNKNOWN_MEMBER_ID
     );
     kit.settle(&mut [&mut new, &mut b]);
     // The same client rejoins with its old member ID.
     assert_eq!(kit.leave(&new, -2), ErrorCode::NONE);
     let mut same = Client { epoch: 0, has: Partitions::new(), ..new.clone() };
-    assert_eq!(kit.told(same.beat()).error_code, ErrorCode::NONE, "the first attempt succeeds");
-    assert!(kit.beat(&mut same));
+    assert_eq!(kit.send(same.request()).error_code, ErrorCode::NONE, "the first attempt succeeds");
+    assert!(kit.poll(&mut same));
     assert_eq!((&same.has, kit.described().group_epoch), (&had, epoch), "no rebalance");
     new = same;
     // An existing member cannot take over another member's instance ID.
     assert_eq!(kit.leave(&new, -2), ErrorCode::NONE);
-    let taken = kit.told(Heartbeat {
+    let taken = kit.send(Heartbeat {
         epoch: 0,
         instance_id: new.instance.map(Text::from),
         owned: Some(Partitions::new()),
         topics: Some(texts(&["t"])),
         rebalance_timeout_ms: REBALANCE_MS,
-        ..b.beat()
+        ..b.request()
     });
     assert_eq!(taken.error_code, ErrorCode::UNRELEASED_INSTANCE_ID);
     new = Client { epoch: 0, has: Partitions::new(), ..new };
@@ -210,7 +210,7 @@ fn a_static_member_comes_back_to_what_it_had() {
     // A static member that does not rejoin is removed when its session expires.
     assert_eq!(kit.leave(&new, -2), ErrorCode::NONE);
     kit.pass(SESSION_MS / 2);
-    kit.beat(&mut b);
+    kit.poll(&mut b);
     kit.pass(SESSION_MS / 2);
     kit.settle(&mut [&mut b]);
     assert_eq!(b.numbers(), [0, 1, 2, 3]);
@@ -218,7 +218,7 @@ fn a_static_member_comes_back_to_what_it_had() {
 
 #[test]
 fn topics_that_come_grow_and_go_are_shared_out() {
-    let mut kit = Kit::new(&[("t", 1), ("orders-1", 1), ("other", 1)]);
+    let mut kit = Harness::new(&[("t", 1), ("orders-1", 1), ("other", 1)]);
     let mut a = Client { topics: vec!["t", "later"], ..client("a") };
     let mut b = Client { topics: vec![], regex: Some("orders-.*"), ..client("b") };
     kit.settle(&mut [&mut a, &mut b]);
@@ -240,19 +240,19 @@ fn topics_that_come_grow_and_go_are_shared_out() {
     kit.settle(&mut [&mut a, &mut b]);
     assert_eq!(kit.described().group_epoch, epoch);
     // Both members change their subscriptions.
-    let told = kit.told(Heartbeat { topics: Some(texts(&["other"])), ..a.beat() });
-    a.take(&told);
+    let told = kit.send(Heartbeat { topics: Some(texts(&["other"])), ..a.request() });
+    a.apply(&told);
     kit.settle(&mut [&mut a, &mut b]);
     assert_eq!((a.numbers(), b.numbers().len()), (vec![0], 2));
-    let told = kit.told(Heartbeat { regex: Some("".into()), topics: Some(texts(&["orders-2", "other"])), ..b.beat() });
-    b.take(&told);
+    let told = kit.send(Heartbeat { regex: Some("".into()), topics: Some(texts(&["orders-2", "other"])), ..b.request() });
+    b.apply(&told);
     kit.settle(&mut [&mut a, &mut b]);
     assert_eq!(b.numbers().len(), 2);
 }
 
 #[test]
 fn an_expression_matches_only_what_its_member_may_see_and_follows_its_rights() {
-    let mut kit = Kit::new(&[("open", 1), ("secret", 2)]);
+    let mut kit = Harness::new(&[("open", 1), ("secret", 2)]);
     kit.topics.hide(&[("a", "secret")]);
     let mut a = Client { topics: vec![], regex: Some(".*"), ..client("a") };
     let mut b = Client { topics: vec!["secret"], ..client("b") };
@@ -277,7 +277,7 @@ fn a_topic_that_comes_is_matched_alone_however_many_there_are() {
     const MANY: usize = 300;
     let names: Vec<String> = (0..MANY).map(|at| format!("orders-{at}")).collect();
     let topics: Vec<(&str, i32)> = names.iter().map(|name| (name.as_str(), 1)).collect();
-    let mut kit = Kit::new(&topics);
+    let mut kit = Harness::new(&topics);
     let mut a = Client { topics: vec![], regex: Some("orders-.*"), ..client("a") };
     kit.settle(&mut [&mut a]);
     assert!(kit.topics.take_listed() >= MANY);
@@ -304,10 +304,10 @@ fn a_topic_that_comes_is_matched_alone_however_many_there_are() {
 #[test]
 fn the_topics_of_an_expression_are_not_stored_again_for_each_that_comes() {
     const COMING: usize = 60;
-    let mut kit = Kit::new(&[("t-0", 1)]);
+    let mut kit = Harness::new(&[("t-0", 1)]);
     let mut a = Client { topics: vec![], regex: Some("t-.*"), ..client("a") };
     kit.settle(&mut [&mut a]);
-    let key = part_key(&group(), &Part::Regex("t-.*".into()));
+    let key = part_key(&group(), &GroupPart::Regex("t-.*".into()));
     let (mut stored, mut times) = (kit.committed.get(&key).map(<[u8]>::to_vec), 0);
     for number in 1..=COMING {
         kit.topics.set(&format!("t-{number}"), 1);
@@ -327,10 +327,10 @@ fn the_topics_of_an_expression_are_not_stored_again_for_each_that_comes() {
 
 #[test]
 fn bad_requests_change_nothing() {
-    let mut kit = Kit::new(&[("t", 1)]);
+    let mut kit = Harness::new(&[("t", 1)]);
     let a = client("a");
     let beat = |change: fn(&mut Heartbeat)| {
-        let mut beat = client("a").beat();
+        let mut beat = client("a").request();
         change(&mut beat);
         beat
     };
@@ -345,7 +345,7 @@ fn bad_requests_change_nothing() {
         |beat| beat.epoch = -2,
     ];
     for change in invalid {
-        assert_eq!(kit.told(beat(change)).error_code, ErrorCode::INVALID_REQUEST);
+        assert_eq!(kit.send(beat(change)).error_code, ErrorCode::INVALID_REQUEST);
     }
     let of = [
         (beat(|beat| beat.assignor = Some("sticky".into())), ErrorCode::UNSUPPORTED_ASSIGNOR),
@@ -353,33 +353,33 @@ fn bad_requests_change_nothing() {
         (beat(|beat| beat.epoch = -1), ErrorCode::GROUP_ID_NOT_FOUND),
     ];
     for (beat, code) in of {
-        assert_eq!(kit.told(beat).error_code, code);
+        assert_eq!(kit.send(beat).error_code, code);
     }
     assert_eq!(kit.committed.bytes(), 0);
     kit.settle(&mut [&mut a.clone()]);
-    assert_eq!(kit.told(Heartbeat { epoch: 1, ..client("b").beat() }).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
+    assert_eq!(kit.send(Heartbeat { epoch: 1, ..client("b").request() }).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
 #[test]
 fn a_group_has_bounded_expressions_and_bytes() {
-    let mut kit = Kit::new(&[("t", 1)]);
+    let mut kit = Harness::new(&[("t", 1)]);
     let join = |id: usize, regex: String, topics: Vec<Text>| Heartbeat {
         member_id: format!("m{id}").into(),
         regex: Some(regex.into()),
         topics: Some(topics),
-        ..client("m").beat()
+        ..client("m").request()
     };
     let codes: BTreeSet<ErrorCode> =
-        (0..101).map(|at| kit.told(join(at, format!("t{at}"), vec![])).error_code).collect();
+        (0..101).map(|at| kit.send(join(at, format!("t{at}"), vec![])).error_code).collect();
     assert_eq!(codes, BTreeSet::from([ErrorCode::NONE, ErrorCode::INVALID_REGULAR_EXPRESSION]));
     assert_eq!(kit.described().members.len(), 100);
     let many: Vec<Text> = (0..40_000).map(|at| format!("{at:0>240}").into()).collect();
-    assert_eq!(kit.told(join(200, String::new(), many)).error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
+    assert_eq!(kit.send(join(200, String::new(), many)).error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
 }
 
 #[test]
 fn offsets_are_taken_of_what_the_member_had_at_its_epoch() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     let (mut a, mut b) = (client("a"), client("b"));
     kit.settle(&mut [&mut a]);
     assert_eq!(kit.commit("a", 2, 0), ErrorCode::NONE);
@@ -391,7 +391,7 @@ fn offsets_are_taken_of_what_the_member_had_at_its_epoch() {
     assert_eq!(kit.commit("a", 2, mine), ErrorCode::NONE, "`a` has owned the partition since epoch 2");
     assert_eq!(kit.commit("a", 2, others), ErrorCode::STALE_MEMBER_EPOCH, "zombie-commit");
     assert_eq!(kit.commit("b", 2, others), ErrorCode::STALE_MEMBER_EPOCH, "`b` did not own it at epoch 2");
-    let fetch = |kit: &Kit, member: Option<&str>, epoch| {
+    let fetch = |kit: &Harness, member: Option<&str>, epoch| {
         let reader = OffsetReader { member_id: member.map(Text::from), epoch };
         kit.shard.fetch(&group(), &reader, None, &kit.committed).map(|found| found.is_empty())
     };
@@ -405,7 +405,7 @@ fn offsets_are_taken_of_what_the_member_had_at_its_epoch() {
 
 #[test]
 fn what_another_had_meanwhile_is_not_committed_as_of_before() {
-    let mut kit = Kit::new(&[("t", 6)]);
+    let mut kit = Harness::new(&[("t", 6)]);
     let (mut a, mut b) = (Client { instance: Some("i"), ..client("a") }, client("b"));
     kit.settle(&mut [&mut a]);
     kit.settle(&mut [&mut a, &mut b]);
@@ -425,7 +425,7 @@ fn what_another_had_meanwhile_is_not_committed_as_of_before() {
 
 #[test]
 fn most_members_choose_the_assignor() {
-    let mut kit = Kit::new(&[("t", 4), ("u", 4)]);
+    let mut kit = Harness::new(&[("t", 4), ("u", 4)]);
     let range = |id| Client { assignor: Some("range"), topics: vec!["t", "u"], ..client(id) };
     let (mut a, mut b) = (range("a"), range("b"));
     kit.settle(&mut [&mut a]);
@@ -436,13 +436,13 @@ fn most_members_choose_the_assignor() {
 
 #[test]
 fn a_classic_group_migrates_member_by_member_and_back() {
-    let mut kit = Kit::new(&[("t", 4)]);
+    let mut kit = Harness::new(&[("t", 4)]);
     let joined = kit.join("", &[]);
     let id = joined.member_id.clone();
     assert_eq!(kit.sync(&joined, &[(&id, &[0, 1, 2, 3])]), Ok(vec![0, 1, 2, 3]));
     // The first consumer protocol member joins. The classic member must rejoin, but can still commit offsets until then.
     let mut new = client("new");
-    kit.beat(&mut new);
+    kit.poll(&mut new);
     assert_eq!(new.numbers(), [0; 0]);
     assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS);
     assert_eq!(kit.commit(&id, joined.generation_id, 0), ErrorCode::NONE);
@@ -451,11 +451,11 @@ fn a_classic_group_migrates_member_by_member_and_back() {
     let joined = kit.join(&id, &[0, 1, 2, 3]);
     let keeps = kit.sync(&joined, &[]).unwrap();
     assert_eq!(keeps.len(), 2);
-    assert!(!kit.beat(&mut new), "dual-owner");
+    assert!(!kit.poll(&mut new), "dual-owner");
     assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS);
     let joined = kit.join(&id, &keeps);
     assert_eq!(kit.sync(&joined, &[]), Ok(keeps.clone()));
-    assert!(kit.beat(&mut new));
+    assert!(kit.poll(&mut new));
     assert_eq!((new.numbers().len(), kit.described().group_state.as_ref()), (2, "Stable"));
     assert!(new.numbers().iter().all(|partition| !keeps.contains(partition)), "dual-owner");
     assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::NONE);
@@ -473,7 +473,7 @@ fn a_classic_group_migrates_member_by_member_and_back() {
 
 #[test]
 fn a_static_member_whose_place_is_taken_is_told_so_when_it_commits() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     kit.settle(&mut [&mut client("new")]);
     let old = MemberIdentity { instance_id: Some("i".into()), ..of(&kit.join_as("", Some("i"), &[])) };
     let taken = kit.join_as("", Some("i"), &[]);
@@ -489,16 +489,16 @@ fn a_static_member_whose_place_is_taken_is_told_so_when_it_commits() {
 
 #[test]
 fn members_of_the_old_protocol_that_do_not_come_along_are_out() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     let joined = kit.join("", &[]);
     let id = joined.member_id.clone();
     kit.sync(&joined, &[(&id, &[0, 1])]).unwrap();
     let mut new = client("new");
-    kit.beat(&mut new);
+    kit.poll(&mut new);
     // The classic member keeps sending heartbeats but does not rejoin.
     for _ in 0..REBALANCE_MS / 5_000 {
         assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS);
-        kit.beat(&mut new);
+        kit.poll(&mut new);
         kit.pass(5_000);
     }
     assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::UNKNOWN_MEMBER_ID);
@@ -508,7 +508,7 @@ fn members_of_the_old_protocol_that_do_not_come_along_are_out() {
 
 #[test]
 fn what_a_cooperative_member_has_still_to_give_up_is_nobody_elses_in_a_migration() {
-    let mut kit = Kit::new(&[("t", 4)]);
+    let mut kit = Harness::new(&[("t", 4)]);
     let joined = kit.join("", &[]);
     let id = joined.member_id.clone();
     kit.sync(&joined, &[(&id, &[0, 1, 2, 3])]).unwrap();
@@ -516,18 +516,18 @@ fn what_a_cooperative_member_has_still_to_give_up_is_nobody_elses_in_a_migration
     let joined = kit.join(&id, &[0, 1, 2, 3]);
     kit.sync(&joined, &[(&id, &[0, 1])]).unwrap();
     let mut new = client("new");
-    kit.beat(&mut new);
+    kit.poll(&mut new);
     assert_eq!(new.numbers(), [0; 0], "dual-owner");
     assert_eq!(kit.classic_heartbeat(&joined), ErrorCode::REBALANCE_IN_PROGRESS);
     let joined = kit.join(&id, &[0, 1]);
     assert_eq!(kit.sync(&joined, &[]), Ok(vec![0, 1]));
-    kit.beat(&mut new);
+    kit.poll(&mut new);
     assert_eq!(new.numbers(), [2, 3]);
 }
 
 #[test]
 fn who_may_not_join_leaves_a_group_as_it_was() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     let a = client("a");
     kit.settle(&mut [&mut a.clone()]);
     kit.leave(&a, -1);
@@ -537,7 +537,7 @@ fn who_may_not_join_leaves_a_group_as_it_was() {
 
 #[test]
 fn what_is_left_of_a_group_does_not_bind_those_who_come() {
-    let mut kit = Kit::new(&[("t", 2)]);
+    let mut kit = Harness::new(&[("t", 2)]);
     let mut a = client("a");
     kit.settle(&mut [&mut a]);
     kit.leave(&a, -1);
@@ -554,16 +554,16 @@ fn what_is_left_of_a_group_does_not_bind_those_who_come() {
 
 #[test]
 fn many_members_that_come_at_once_are_given_their_shares_soon() {
-    let mut kit = Kit::new(&[("t", 300)]);
+    let mut kit = Harness::new(&[("t", 300)]);
     let ids: Vec<&'static str> = (0..60).map(|at| &*Box::leak(format!("m{at}").into_boxed_str())).collect();
     let mut clients: Vec<Client> = ids.into_iter().map(client).collect();
     for client in &mut clients {
-        kit.beat(client);
+        kit.poll(client);
     }
     kit.pass(10);
     for _ in 0..4 {
         for client in &mut clients {
-            kit.beat(client);
+            kit.poll(client);
         }
         kit.pass(10);
     }

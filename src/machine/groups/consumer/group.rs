@@ -11,8 +11,8 @@ use super::record::{
 use crate::ids::{Timestamp, TopicId};
 use crate::machine::groups::answer::Effects;
 use crate::machine::groups::classic::MemberIdentity;
-use crate::machine::groups::record::{Part, Record};
-use crate::machine::groups::setup::Viewer;
+use crate::machine::groups::record::{GroupPart, Record};
+use crate::machine::groups::setup::AclIdentity;
 use crate::machine::groups::{Moment, Now};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::primitive::DecodeError;
@@ -46,15 +46,15 @@ impl State {
 
 /// The error code and message with which a consumer group request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct GroupError {
     /// The Kafka error code.
     pub code: ErrorCode,
     /// The error message for the client.
     pub message: String,
 }
 
-pub(in crate::machine::groups) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal { code, message: message.into() })
+pub(in crate::machine::groups) fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, GroupError> {
+    Err(GroupError { code, message: message.into() })
 }
 
 /// A group that uses the consumer protocol (KIP-848).
@@ -77,11 +77,11 @@ pub struct Group {
     /// The subscribed regexes, each with its number of subscribers and its matching topics.
     pub(super) regexes: BTreeMap<Text, (usize, BTreeSet<Text>)>,
     /// For each regex, the member whose ACLs filter the matching topics, and that member's client identity (`None` if it may see all topics). This is not persisted: after a load, the first subscriber of the regex to send a heartbeat is used.
-    pub(super) viewers: BTreeMap<Text, (Text, Option<Viewer>)>,
+    pub(super) viewers: BTreeMap<Text, (Text, Option<AclIdentity>)>,
     /// The regexes whose persisted topic list is out of date, each with the time at which the list will be rewritten.
     pub(super) stale_regexes: BTreeMap<Text, Moment>,
     /// The topic metadata version that `digest` and `regexes` were computed from.
-    pub(super) seen: Option<Seen>,
+    pub(super) seen: Option<MetadataCheck>,
     /// The next deadline of each member.
     deadlines: BTreeSet<(Moment, Text)>,
     /// The earliest time at which the next target assignment may be computed. The computation is rate-limited because it blocks other requests.
@@ -120,22 +120,22 @@ impl Group {
     ///
     /// # Errors
     /// Returns an error if the record value cannot be decoded.
-    pub fn restore_part(&mut self, part: Part, value: &[u8]) -> Result<(), DecodeError> {
+    pub fn restore_part(&mut self, part: GroupPart, value: &[u8]) -> Result<(), DecodeError> {
         match part {
-            Part::Epoch => {
+            GroupPart::Epoch => {
                 let value: EpochValue = decode(value)?;
                 (self.epoch, self.digest) = (value.epoch, value.metadata_hash);
                 self.since = Timestamp(value.since);
             }
-            Part::TargetEpoch => self.target_epoch = decode::<TargetEpochValue>(value)?.epoch,
-            Part::Member(id) => self.member_stored(id).metadata = decode(value)?,
-            Part::Current(id) => {
-                self.member_stored(id).current = CurrentAssignment::stored(decode::<CurrentValue>(value)?)
+            GroupPart::TargetEpoch => self.target_epoch = decode::<TargetEpochValue>(value)?.epoch,
+            GroupPart::Member(id) => self.restored_member(id).metadata = decode(value)?,
+            GroupPart::Current(id) => {
+                self.restored_member(id).current = CurrentAssignment::stored(decode::<CurrentValue>(value)?)
             }
-            Part::Target(id) => {
+            GroupPart::Target(id) => {
                 self.targets.insert(id.detached(), partitions_of(decode::<TargetValue>(value)?.partitions));
             }
-            Part::Regex(regex) => {
+            GroupPart::Regex(regex) => {
                 let topics = decode::<RegexValue>(value)?.topics.iter().map(Text::detached).collect();
                 self.regexes.insert(regex.detached(), (0, topics));
             }
@@ -143,13 +143,13 @@ impl Group {
         Ok(())
     }
 
-    fn member_stored(&mut self, id: Text) -> &mut Member {
+    fn restored_member(&mut self, id: Text) -> &mut Member {
         self.members.entry(id.detached()).or_insert_with(|| Member::new(MemberValue::default()))
     }
 
     /// Rebuilds the derived state after all records have been restored. All session timeouts restart.
     pub fn finish_restore(&mut self, now: Now, session_ms: u64) {
-        self.own_what_is_stored();
+        self.rebuild_owners();
         let epochs = self.members.values().map(|member| member.current.epoch);
         self.epoch = epochs.fold(self.epoch.max(self.target_epoch), i32::max);
 
@@ -177,7 +177,7 @@ impl Group {
     }
 
     /// Rebuilds `owners` so that each restored partition has exactly one owner. A member that is assigned the partition takes precedence over one that is revoking it.
-    fn own_what_is_stored(&mut self) {
+    fn rebuild_owners(&mut self) {
         for gives_up in [false, true] {
             for (id, member) in &mut self.members {
                 let standing = &mut member.current;
@@ -264,10 +264,10 @@ impl Group {
                 self.deadlines.remove(&(at, id.clone()));
             }
             member.current.held().for_each(|partition| drop(self.owners.remove(&partition)));
-            self.forget_instance(member.metadata.instance_id.as_ref(), id);
-            self.forget_subscription(&member.metadata, out);
+            self.release_instance_id(member.metadata.instance_id.as_ref(), id);
+            self.remove_subscription(&member.metadata, out);
             self.targets.remove(id);
-            self.forget_records(id, out);
+            self.delete_member_records(id, out);
         }
 
         if !ids.is_empty() {
@@ -279,8 +279,8 @@ impl Group {
         }
     }
 
-    pub(super) fn forget_records(&self, id: &Text, out: &mut Effects) {
-        let parts = [Part::Current(id.clone()), Part::Target(id.clone()), Part::Member(id.clone())];
+    pub(super) fn delete_member_records(&self, id: &Text, out: &mut Effects) {
+        let parts = [GroupPart::Current(id.clone()), GroupPart::Target(id.clone()), GroupPart::Member(id.clone())];
         out.records.extend(parts.iter().map(|part| tombstone(&self.id, part)));
     }
 
@@ -293,20 +293,20 @@ impl Group {
 
     fn epoch_record(&self) -> Record {
         let value = EpochValue { epoch: self.epoch, metadata_hash: self.digest, since: self.since.0 };
-        record(&self.id, &Part::Epoch, &value)
+        record(&self.id, &GroupPart::Epoch, &value)
     }
 
     pub(super) fn target_record(&self, id: &Text) -> Record {
         let partitions = self.targets.get(id).map(partitions_value).unwrap_or_default();
-        record(&self.id, &Part::Target(id.clone()), &TargetValue { partitions })
+        record(&self.id, &GroupPart::Target(id.clone()), &TargetValue { partitions })
     }
 
     pub(super) fn member_record(&self, id: &Text) -> Record {
-        record(&self.id, &Part::Member(id.clone()), &self.members[id].metadata)
+        record(&self.id, &GroupPart::Member(id.clone()), &self.members[id].metadata)
     }
 
     pub(super) fn current_record(&self, id: &Text) -> Record {
-        record(&self.id, &Part::Current(id.clone()), &self.members[id].current.value())
+        record(&self.id, &GroupPart::Current(id.clone()), &self.members[id].current.value())
     }
 
     /// Modifies a member's timers and updates its entry in `deadlines`.
@@ -337,18 +337,18 @@ impl Group {
     }
 
     /// Appends tombstones for all of the group's records to `out`.
-    pub fn forget_all(&self, out: &mut Effects) {
-        self.members.keys().for_each(|id| self.forget_records(id, out));
-        let regexes = self.regexes.keys().map(|regex| Part::Regex(regex.clone()));
-        let parts = regexes.chain([Part::TargetEpoch, Part::Epoch]);
+    pub fn delete_all_records(&self, out: &mut Effects) {
+        self.members.keys().for_each(|id| self.delete_member_records(id, out));
+        let regexes = self.regexes.keys().map(|regex| GroupPart::Regex(regex.clone()));
+        let parts = regexes.chain([GroupPart::TargetEpoch, GroupPart::Epoch]);
         out.records.extend(parts.map(|part| tombstone(&self.id, &part)));
     }
 
     /// Appends the records that persist the whole group to `out`.
-    pub(super) fn remember_all(&self, now: Now, out: &mut Effects) {
+    pub(super) fn write_all_records(&self, now: Now, out: &mut Effects) {
         out.records.push(self.epoch_record());
         let target = TargetEpochValue { epoch: self.target_epoch, at: now.wall.0 };
-        out.records.push(record(&self.id, &Part::TargetEpoch, &target));
+        out.records.push(record(&self.id, &GroupPart::TargetEpoch, &target));
         for id in self.members.keys() {
             out.records.extend([self.member_record(id), self.target_record(id), self.current_record(id)]);
         }
@@ -366,17 +366,17 @@ impl Group {
     }
 
     /// Looks up a member by ID. If `instance_id` is given, it must belong to that member.
-    pub(super) fn known(&self, id: &Text, instance_id: Option<&Text>) -> Result<&Member, Refusal> {
+    pub(super) fn find_member(&self, id: &Text, instance_id: Option<&Text>) -> Result<&Member, GroupError> {
         if let Some(instance) = instance_id {
             match self.instances.get(instance) {
                 None => {
-                    return refuse(
+                    return reject(
                         ErrorCode::UNKNOWN_MEMBER_ID,
                         format!("Group {} has no member with instance id {instance}.", self.id),
                     );
                 }
                 Some(owner) if owner != id => {
-                    return refuse(
+                    return reject(
                         ErrorCode::FENCED_INSTANCE_ID,
                         format!("Instance id {instance} belongs to member {owner} now."),
                     );
@@ -385,7 +385,7 @@ impl Group {
             }
         }
 
-        let unknown = || Refusal {
+        let unknown = || GroupError {
             code: ErrorCode::UNKNOWN_MEMBER_ID,
             message: format!("Member {id} is not a member of group {}.", self.id),
         };
@@ -444,7 +444,7 @@ impl Group {
 
 /// The topic metadata version that a group last checked, and the time of that check.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seen {
+pub(super) struct MetadataCheck {
     pub(super) version: u64,
     pub(super) at: Moment,
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::assignor::Assignor;
-use super::group::{Group, Refusal, refuse};
+use super::group::{Group, GroupError, reject};
 use super::member::{Member, STATIC_LEAVE_EPOCH, Timers};
 use super::record::{AssignedPartitions, MemberValue, Partitions};
 use crate::machine::groups::answer::Effects;
-use crate::machine::groups::setup::{GROUP_BYTES_MAX, Limits, Topics, Viewer};
+use crate::machine::groups::setup::{GROUP_BYTES_MAX, Limits, Topics, AclIdentity};
 use crate::machine::groups::{Now, Ticket};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::ConsumerGroupHeartbeatResponse;
@@ -50,7 +50,7 @@ pub struct Heartbeat {
     /// The client's address.
     pub client_host: Text,
     /// The client identity for ACL checks, or `None` if the client may see all topics.
-    pub viewer: Option<Viewer>,
+    pub viewer: Option<AclIdentity>,
 }
 
 impl Heartbeat {
@@ -58,8 +58,8 @@ impl Heartbeat {
     ///
     /// # Errors
     /// Returns the error with which the invalid request is rejected.
-    pub fn check(&self, group: &str, must_have_id: bool) -> Result<(), Refusal> {
-        let invalid = |message: &str| refuse(ErrorCode::INVALID_REQUEST, message);
+    pub fn check(&self, group: &str, must_have_id: bool) -> Result<(), GroupError> {
+        let invalid = |message: &str| reject(ErrorCode::INVALID_REQUEST, message);
         let is_blank = |text: &Option<Text>| text.as_ref().is_some_and(|text| text.trim().is_empty());
         if (must_have_id || self.epoch > JOIN || self.epoch == LEAVE) && self.member_id.trim().is_empty() {
             return invalid("MemberId can't be empty.");
@@ -93,7 +93,7 @@ impl Heartbeat {
         }
 
         match &self.assignor {
-            Some(name) if Assignor::by_name(name).is_none() => refuse(
+            Some(name) if Assignor::by_name(name).is_none() => reject(
                 ErrorCode::UNSUPPORTED_ASSIGNOR,
                 format!("ServerAssignor {name} is not supported. Supported assignors: {}.", Assignor::NAMES),
             ),
@@ -169,9 +169,9 @@ impl Group {
         beat: &Heartbeat,
         topics: &dyn Topics,
         out: &mut Effects,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         let id = beat.member_id.clone();
-        self.known(&id, beat.instance_id.as_ref())?;
+        self.find_member(&id, beat.instance_id.as_ref())?;
 
         if beat.epoch == STATIC_LEAVE_EPOCH {
             let member = &self.members[&id];
@@ -200,11 +200,11 @@ impl Group {
     ///
     /// # Errors
     /// Returns the error with which the heartbeat is rejected.
-    pub fn check_heartbeat(&self, beat: &Heartbeat, limits: &Limits) -> Result<(), Refusal> {
+    pub fn check_heartbeat(&self, beat: &Heartbeat, limits: &Limits) -> Result<(), GroupError> {
         let known = self.members.get(&beat.member_id);
         let owner = beat.instance_id.as_ref().and_then(|instance| self.instances.get(instance));
         if known.is_none() && self.members.len() >= limits.members_max {
-            return self.full(limits);
+            return self.group_full_error(limits);
         }
 
         match owner.filter(|owner| **owner != beat.member_id) {
@@ -213,7 +213,7 @@ impl Group {
                 let is_free = owner_of.is_classic() || owner_of.current.epoch == STATIC_LEAVE_EPOCH;
                 // An existing member cannot take over another member's instance ID.
                 if !is_free || known.is_some() {
-                    return refuse(
+                    return reject(
                         ErrorCode::UNRELEASED_INSTANCE_ID,
                         format!(
                             "Static member {} with instance id {} cannot join the group because the instance id is owned by {owner} member.",
@@ -225,13 +225,13 @@ impl Group {
             }
             // A joining member owns no partitions, so its epoch is not checked. It may already be known if it left temporarily, was fenced or missed its previous join response.
             _ if beat.joins() => {}
-            _ => check_epoch(self.known(&beat.member_id, beat.instance_id.as_ref())?, beat)?,
+            _ => check_epoch(self.find_member(&beat.member_id, beat.instance_id.as_ref())?, beat)?,
         }
 
         let nothing = MemberValue::default();
         let says = beat.updated_metadata(known.map_or(&nothing, |member| &member.metadata));
-        if beat.regex.as_ref().is_some_and(|regex| !regex.is_empty() && !self.has_room_for_regex(regex)) {
-            return refuse(
+        if beat.regex.as_ref().is_some_and(|regex| !regex.is_empty() && !self.can_add_regex(regex)) {
+            return reject(
                 ErrorCode::INVALID_REGULAR_EXPRESSION,
                 format!("Group {} has reached the limit for subscribed regular expressions.", self.id),
             );
@@ -240,7 +240,7 @@ impl Group {
     }
 
     /// Checks that a member's new metadata does not push the group over its size limit.
-    pub(super) fn check_bytes(&self, id: &Text, says: &MemberValue) -> Result<(), Refusal> {
+    pub(super) fn check_bytes(&self, id: &Text, says: &MemberValue) -> Result<(), GroupError> {
         if self.members.get(id).is_some_and(|member| member.metadata == *says) {
             return Ok(());
         }
@@ -248,14 +248,14 @@ impl Group {
         let bytes = others.map(|(id, member)| id.len() + bytes_of(&member.metadata)).sum::<usize>();
         if bytes + id.len() + bytes_of(says) > GROUP_BYTES_MAX {
             let message = format!("Group {} would exceed the maximum size of {GROUP_BYTES_MAX} bytes.", self.id);
-            return refuse(ErrorCode::GROUP_MAX_SIZE_REACHED, message);
+            return reject(ErrorCode::GROUP_MAX_SIZE_REACHED, message);
         }
         Ok(())
     }
 
-    pub(super) fn full(&self, limits: &Limits) -> Result<(), Refusal> {
+    pub(super) fn group_full_error(&self, limits: &Limits) -> Result<(), GroupError> {
         let message = format!("The consumer group has reached its maximum capacity of {} members.", limits.members_max);
-        refuse(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
+        reject(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
     }
 
     /// Handles a heartbeat that [`Group::check_heartbeat`] has accepted, and returns the response.
@@ -272,9 +272,9 @@ impl Group {
         let before = &self.members[&id].metadata;
         let says = beat.updated_metadata(before);
         let assignor = (says.assignor != before.assignor).then(|| self.assignor());
-        self.note_viewer(&id, &says, beat.viewer.as_ref());
+        self.update_regex_viewer(&id, &says, beat.viewer.as_ref());
         let expression = beat.compiled.as_ref();
-        let reads_others = self.describe_member(now, &id, says, expression, is_new, topics, out);
+        let reads_others = self.update_member(now, &id, says, expression, is_new, topics, out);
 
         let is_shared_otherwise = assignor.is_some_and(|before| before != self.assignor());
         self.refresh_topics(now, reads_others || is_shared_otherwise, topics, out);
@@ -320,10 +320,10 @@ impl Group {
 
         self.set_timers(&before, |timers| *timers = Timers::default());
         let mut member = self.members.remove(&before).expect("every instance ID maps to a member");
-        self.forget_records(&before, out);
+        self.delete_member_records(&before, out);
         (member.current.epoch, member.current.previous_epoch) = (0, 0);
         // Treat the inherited partitions as newly assigned, so that an earlier member with the same ID cannot commit offsets for them at an old epoch.
-        member.current.has_since(self.target_epoch);
+        member.current.set_assignment_epochs(self.target_epoch);
         for partition in member.current.held() {
             self.owners.insert(partition, id.clone());
         }
@@ -339,7 +339,7 @@ impl Group {
 
     /// Updates a member's metadata. Returns whether its subscription has changed.
     #[allow(clippy::too_many_arguments, reason = "shared by the classic and consumer protocol handlers")]
-    pub(super) fn describe_member(
+    pub(super) fn update_member(
         &mut self,
         now: Now,
         id: &Text,
@@ -358,13 +358,13 @@ impl Group {
         let is_regex = |regex: &Option<Text>| regex.clone().filter(|regex| !regex.is_empty());
         let reads_others = before.topics != says.topics || is_regex(&before.regex) != is_regex(&says.regex);
         if before.instance_id != says.instance_id {
-            self.forget_instance(before.instance_id.as_ref(), id);
+            self.release_instance_id(before.instance_id.as_ref(), id);
             self.instances.extend(says.instance_id.clone().map(|instance| (instance, id.clone())));
         }
         // Add the new subscription before removing the old one, so that a regex that is in both is not dropped in between.
         if reads_others {
-            self.note_subscription(now, &says, expression, topics, out);
-            self.forget_subscription(&before, out);
+            self.add_subscription(now, &says, expression, topics, out);
+            self.remove_subscription(&before, out);
         }
         self.members.get_mut(id).expect("the member exists").metadata = says;
         out.records.push(self.member_record(id));
@@ -372,7 +372,7 @@ impl Group {
     }
 
     /// Releases an instance ID, unless another member has taken it over.
-    pub(super) fn forget_instance(&mut self, instance_id: Option<&Text>, owner: &Text) {
+    pub(super) fn release_instance_id(&mut self, instance_id: Option<&Text>, owner: &Text) {
         if let Some(instance) = instance_id
             && self.instances.get(instance) == Some(owner)
         {
@@ -382,11 +382,11 @@ impl Group {
 }
 
 /// Checks that a heartbeat carries the member's current epoch. The previous epoch is also accepted if the member may have missed the response with the new one.
-fn check_epoch(member: &Member, beat: &Heartbeat) -> Result<(), Refusal> {
+fn check_epoch(member: &Member, beat: &Heartbeat) -> Result<(), GroupError> {
     let (told, standing) = (beat.epoch, &member.current);
     let rejoin = "The member must abandon all its partitions and rejoin.";
     if told > standing.epoch {
-        return refuse(
+        return reject(
             ErrorCode::FENCED_MEMBER_EPOCH,
             format!(
                 "The consumer group member has a greater member epoch ({told}) than the one known by the group coordinator ({}). {rejoin}",
@@ -398,7 +398,7 @@ fn check_epoch(member: &Member, beat: &Heartbeat) -> Result<(), Refusal> {
     let was_told_before =
         || told == standing.previous_epoch && beat.owned.as_ref().is_some_and(|owned| standing.has_all(owned));
     if told < standing.epoch && !was_told_before() {
-        return refuse(
+        return reject(
             ErrorCode::FENCED_MEMBER_EPOCH,
             format!(
                 "The consumer group member has a smaller member epoch ({told}) than the one known by the group coordinator ({}). {rejoin}",

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::Moment;
-use super::record::{AssignedPartitions, CurrentValue, MemberValue, Partitions, given_of, given_value};
+use super::record::{AssignedPartitions, CurrentValue, MemberValue, Partitions, assigned_of, assigned_value};
 use crate::ids::TopicId;
 use crate::protocol::value::Text;
 
@@ -71,8 +71,8 @@ impl CurrentAssignment {
             epoch: self.epoch,
             previous_epoch: self.previous_epoch,
             state: self.state.number(),
-            assigned: given_value(&self.assigned),
-            revoking: given_value(&self.revoking),
+            assigned: assigned_value(&self.assigned),
+            revoking: assigned_value(&self.revoking),
         }
     }
 
@@ -81,8 +81,8 @@ impl CurrentAssignment {
             epoch: value.epoch,
             previous_epoch: value.previous_epoch,
             state: State::from_number(value.state),
-            assigned: given_of(value.assigned, value.epoch),
-            revoking: given_of(value.revoking, value.epoch),
+            assigned: assigned_of(value.assigned, value.epoch),
+            revoking: assigned_of(value.revoking, value.epoch),
         }
     }
 
@@ -99,7 +99,7 @@ impl CurrentAssignment {
     }
 
     /// Sets the assignment epoch of all the member's partitions to `epoch`.
-    pub(super) fn has_since(&mut self, epoch: i32) {
+    pub(super) fn set_assignment_epochs(&mut self, epoch: i32) {
         let all = self.assigned.values_mut().chain(self.revoking.values_mut());
         all.flat_map(BTreeMap::values_mut).for_each(|since| *since = epoch);
     }
@@ -118,7 +118,7 @@ impl CurrentAssignment {
 }
 
 /// The inputs for one reconciliation step of a member.
-pub(super) struct Goal<'a> {
+pub(super) struct ReconciliationInput<'a> {
     /// The member's target assignment.
     pub(super) target: &'a Partitions,
     /// The epoch of the target assignment.
@@ -133,9 +133,9 @@ pub(super) struct Goal<'a> {
     pub(super) is_free: &'a dyn Fn(TopicId, i32) -> bool,
 }
 
-impl Goal<'_> {
+impl ReconciliationInput<'_> {
     /// Returns whether the member still owns any of the partitions in `revoking`.
-    fn still_has(&self, revoking: &AssignedPartitions) -> bool {
+    fn still_owns(&self, revoking: &AssignedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         let is_revoked = |topic: &TopicId, partition: &i32| {
             revoking.get(topic).is_some_and(|partitions| partitions.contains_key(partition))
@@ -146,13 +146,13 @@ impl Goal<'_> {
 
 impl CurrentAssignment {
     /// Returns the assignment after one reconciliation step toward `goal`.
-    pub(super) fn next(&self, goal: &Goal<'_>) -> Self {
+    pub(super) fn next(&self, goal: &ReconciliationInput<'_>) -> Self {
         match self.state {
             State::Stable if self.epoch != goal.epoch => self.advance(self.epoch, goal),
-            State::Revoking if !goal.still_has(&self.revoking) => {
+            State::Revoking if !goal.still_owns(&self.revoking) => {
                 self.advance(self.epoch.saturating_add(1).min(goal.epoch), goal)
             }
-            State::Stable | State::Revoking if goal.subscription_changed => self.drop_unread(goal),
+            State::Stable | State::Revoking if goal.subscription_changed => self.revoke_unsubscribed(goal),
             State::Stable | State::Revoking => self.clone(),
             State::Waiting => self.advance(self.epoch, goal),
         }
@@ -164,7 +164,7 @@ impl CurrentAssignment {
     }
 
     /// Revokes the partitions that are not in the target assignment. Once nothing is left to revoke, assigns the target partitions that are free. `epoch` is the member epoch to use while the revocation is pending.
-    fn advance(&self, epoch: i32, goal: &Goal<'_>) -> Self {
+    fn advance(&self, epoch: i32, goal: &ReconciliationInput<'_>) -> Self {
         let none = BTreeSet::new();
         let (mut kept, mut revoking) = (AssignedPartitions::new(), AssignedPartitions::new());
         for (topic, given) in &self.assigned {
@@ -177,7 +177,7 @@ impl CurrentAssignment {
                 }
             }
         }
-        if !revoking.is_empty() && goal.still_has(&revoking) {
+        if !revoking.is_empty() && goal.still_owns(&revoking) {
             return self.at(epoch, State::Revoking, kept, revoking);
         }
 
@@ -199,7 +199,7 @@ impl CurrentAssignment {
     }
 
     /// Revokes the partitions of topics that the member no longer subscribes to.
-    fn drop_unread(&self, goal: &Goal<'_>) -> Self {
+    fn revoke_unsubscribed(&self, goal: &ReconciliationInput<'_>) -> Self {
         let (given, dropped): (AssignedPartitions, AssignedPartitions) =
             self.assigned.clone().into_iter().partition(|(topic, _)| goal.reads.contains(topic));
         if dropped.is_empty() {
@@ -211,7 +211,7 @@ impl CurrentAssignment {
             revoking.entry(topic).or_default().extend(partitions);
         }
         let (epoch, previous_epoch) = (self.epoch, self.previous_epoch);
-        if goal.still_has(&revoking) {
+        if goal.still_owns(&revoking) {
             Self { epoch, previous_epoch, state: State::Revoking, assigned: given, revoking }
         } else {
             Self { epoch, previous_epoch, state: self.state, assigned: given, revoking: self.revoking.clone() }
@@ -293,7 +293,7 @@ mod tests {
 
     fn next(standing: &CurrentAssignment, case: &Case<'_>) -> CurrentAssignment {
         let (target, owned) = (partitions(case.target), case.owned.map(partitions));
-        let goal = Goal {
+        let goal = ReconciliationInput {
             target: &target,
             epoch: case.epoch,
             reads: &BTreeSet::from([T]),
@@ -333,7 +333,7 @@ mod tests {
     #[test]
     fn what_it_does_not_read_any_more_is_given_up_at_once() {
         let stable = CurrentAssignment { epoch: 3, assigned: given(&[(0, 3)]), ..CurrentAssignment::NEW };
-        let goal = Goal {
+        let goal = ReconciliationInput {
             target: &partitions(&[0]),
             epoch: 3,
             reads: &BTreeSet::new(),
@@ -344,7 +344,7 @@ mod tests {
         let revoking = stable.next(&goal);
         assert_eq!((revoking.state, revoking.revoking.len()), (State::Revoking, 1));
         let none = partitions(&[]);
-        let free = stable.next(&Goal { owned: Some(&none), ..goal });
+        let free = stable.next(&ReconciliationInput { owned: Some(&none), ..goal });
         assert_eq!((free.state, free.assigned.len(), free.revoking.len()), (State::Stable, 0, 0));
     }
 

@@ -20,7 +20,7 @@ use crate::protocol::value::Text;
 
 /// The reason that a classic group cannot be upgraded to the consumer protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoMigration(pub String);
+pub struct MigrationError(pub String);
 
 impl Group {
     /// Converts a classic group into a consumer protocol group.
@@ -33,15 +33,15 @@ impl Group {
         limits: &Limits,
         now: Now,
         topics: &dyn Topics,
-    ) -> Result<Self, NoMigration> {
+    ) -> Result<Self, MigrationError> {
         if classic.protocol_type().is_none_or(|kind| *kind != CONSUMER) {
-            return Err(NoMigration(format!("Group {id} cannot be upgraded because its protocol type is not consumer.")));
+            return Err(MigrationError(format!("Group {id} cannot be upgraded because its protocol type is not consumer.")));
         }
 
         let mut group = Self::new(id.clone(), now);
         (group.epoch, group.target_epoch) = (classic.generation(), classic.generation());
         for member in classic.members() {
-            group.take_over(member, classic, limits, topics)?;
+            group.import_classic_member(member, classic, limits, topics)?;
         }
         // Rebuild the derived state from the members, in the same way as when a group is loaded.
         group.finish_restore(now, limits.consumer_session_ms);
@@ -49,26 +49,26 @@ impl Group {
         Ok(group)
     }
 
-    fn take_over(
+    fn import_classic_member(
         &mut self,
         member: &ClassicMember,
         classic: &classic::Group,
         limits: &Limits,
         topics: &dyn Topics,
-    ) -> Result<(), NoMigration> {
-        let damaged = |what: &str| NoMigration(format!("Member {} of group {} has a malformed {what}.", member.id, self.id));
+    ) -> Result<(), MigrationError> {
+        let damaged = |what: &str| MigrationError(format!("Member {} of group {} has a malformed {what}.", member.id, self.id));
         if self.members.len() >= limits.members_max {
-            return Err(NoMigration(format!("Group {} has too many members.", self.id)));
+            return Err(MigrationError(format!("Group {} has too many members.", self.id)));
         }
 
-        let metadata = match classic.protocol().filter(|protocol| member.knows(protocol)) {
+        let metadata = match classic.protocol().filter(|protocol| member.supports(protocol)) {
             Some(protocol) => member.metadata(protocol),
             None => member.protocols.first().map(|(_, metadata)| metadata.clone()).unwrap_or_default(),
         };
         let subscription = Subscription::decode(metadata).map_err(|_| damaged("subscription"))?;
         let share = Assignment::decode(member.assignment.clone()).map_err(|_| damaged("assignment"))?;
         if share.user_data.is_some_and(|data| !data.is_empty()) {
-            return Err(NoMigration(format!(
+            return Err(MigrationError(format!(
                 "Group {} cannot be upgraded because it uses a custom assignor.",
                 self.id
             )));
@@ -104,9 +104,9 @@ impl Group {
     }
 
     /// Appends the records that persist an upgraded group and delete the classic group's record.
-    pub fn remember_upgrade(&self, now: Now, out: &mut Effects) {
+    pub fn write_upgrade_records(&self, now: Now, out: &mut Effects) {
         // Delete the classic record last, so that it is still intact if only some of the new records are committed.
-        self.remember_all(now, out);
+        self.write_all_records(now, out);
         out.records.push(Record { key: group_key(&self.id), value: None });
     }
 
@@ -119,7 +119,7 @@ impl Group {
         let mut group = classic::Group::of_consumers(self.id.clone(), self.target_epoch, members, now);
         group.resume_after_migration(now, limits, is_settled, out);
         // Delete the consumer group's records last, so that the members are persisted at all times.
-        self.forget_all(out);
+        self.delete_all_records(out);
         group
     }
 }

@@ -18,7 +18,7 @@ mod consumer_tests;
 #[cfg(test)]
 mod test_kit;
 
-pub use group::{Group, Refusal, State};
+pub use group::{Group, GroupError, State};
 pub use heartbeat::Heartbeat;
-pub(super) use migrate::NoMigration;
+pub(super) use migrate::MigrationError;
 pub use subscription::compile;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::super::record::{Part, Record, at, encode, part_key, versioned};
+use super::super::record::{GroupPart, Record, wire_context, encode, part_key, versioned};
 use crate::ids::TopicId;
 use crate::protocol::primitive::DecodeError;
 use crate::protocol::value::Text;
@@ -117,12 +117,12 @@ message! {
 }
 
 /// Builds the record that stores `value` for the given part of a group.
-pub fn record(group: &Text, part: &Part, value: &impl Wire) -> Record {
+pub fn record(group: &Text, part: &GroupPart, value: &impl Wire) -> Record {
     Record { key: part_key(group, part), value: Some(encode(VERSION, VERSION, value)) }
 }
 
 /// Builds the tombstone that deletes the given part of a group.
-pub fn tombstone(group: &Text, part: &Part) -> Record {
+pub fn tombstone(group: &Text, part: &GroupPart) -> Record {
     Record { key: part_key(group, part), value: None }
 }
 
@@ -132,7 +132,7 @@ pub fn tombstone(group: &Text, part: &Part) -> Record {
 /// Returns an error if the value is corrupt or was written by a newer release.
 pub fn decode<T: Wire>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (version, mut reader) = versioned(bytes)?;
-    T::read(&mut reader, at(version, VERSION))
+    T::read(&mut reader, wire_context(version, VERSION))
 }
 
 /// Converts partitions to their record representation, without assignment epochs.
@@ -146,7 +146,7 @@ pub fn partitions_value(partitions: &Partitions) -> Vec<TopicPartitions> {
 }
 
 /// Converts assigned partitions to their record representation, including the assignment epochs.
-pub fn given_value(given: &AssignedPartitions) -> Vec<TopicPartitions> {
+pub fn assigned_value(given: &AssignedPartitions) -> Vec<TopicPartitions> {
     let of = |(topic, partitions): (&TopicId, &BTreeMap<i32, i32>)| TopicPartitions {
         topic: *topic,
         partitions: partitions.keys().copied().collect(),
@@ -161,7 +161,7 @@ pub fn partitions_of(value: Vec<TopicPartitions>) -> Partitions {
 }
 
 /// Converts assigned partitions from their record representation. Missing assignment epochs default to `epoch`.
-pub fn given_of(value: Vec<TopicPartitions>, epoch: i32) -> AssignedPartitions {
+pub fn assigned_of(value: Vec<TopicPartitions>, epoch: i32) -> AssignedPartitions {
     let of = |it: TopicPartitions| {
         let epochs = it.epochs.unwrap_or_default();
         let epochs = epochs.into_iter().chain(std::iter::repeat(epoch));
@@ -189,11 +189,11 @@ mod tests {
     fn what_is_written_is_read_again() {
         let given: AssignedPartitions = BTreeMap::from([(TopicId([1; 16]), BTreeMap::from([(2, 5), (3, 6)]))]);
         let value =
-            CurrentValue { epoch: 6, previous_epoch: 5, state: 1, assigned: given_value(&given), revoking: Vec::new() };
+            CurrentValue { epoch: 6, previous_epoch: 5, state: 1, assigned: assigned_value(&given), revoking: Vec::new() };
         let read: CurrentValue = decode(&encode(0, 0, &value)).unwrap();
-        assert_eq!(given_of(read.assigned, 6), given);
+        assert_eq!(assigned_of(read.assigned, 6), given);
         let without = partitions_value(&BTreeMap::from([(TopicId([1; 16]), BTreeSet::from([2]))]));
-        assert_eq!(given_of(without, 9), BTreeMap::from([(TopicId([1; 16]), BTreeMap::from([(2, 9)]))]));
+        assert_eq!(assigned_of(without, 9), BTreeMap::from([(TopicId([1; 16]), BTreeMap::from([(2, 9)]))]));
         let classic = ClassicValue {
             session_timeout_ms: 10,
             protocols: vec![ClassicProtocol { name: "range".into(), metadata: Bytes::from_static(b"x") }],

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use regex::RegexBuilder;
 
 use super::assignor::{Assignor, Subscriber};
-use super::group::{Group, Refusal, Seen};
-use super::member::Goal;
+use super::group::{Group, GroupError, MetadataCheck};
+use super::member::ReconciliationInput;
 use super::record::{MemberValue, Partitions, RegexValue, TargetEpochValue, record, tombstone};
 use crate::ids::TopicId;
 use crate::machine::controller::names::is_internal;
 use crate::machine::groups::Now;
 use crate::machine::groups::answer::Effects;
-use crate::machine::groups::record::Part;
-use crate::machine::groups::setup::{KnownTopic, Topics, Viewer};
+use crate::machine::groups::record::GroupPart;
+use crate::machine::groups::setup::{TopicInfo, Topics, AclIdentity};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::value::Text;
 
@@ -26,22 +26,22 @@ const REGEXES_MAX: usize = 100;
 /// A group rejects new regexes once its existing regexes match this many topics in total.
 const REGEX_TOPICS_MAX: usize = 100_000;
 /// The minimum interval between two checks for topic metadata changes.
-const LOOK_AGAIN_MS: u64 = 1_000;
+const METADATA_CHECK_MS: u64 = 1_000;
 /// The time that each regex in the group adds to the interval between topic metadata checks.
-const LOOK_AGAIN_FOR_REGEX_MS: u64 = 100;
+const METADATA_CHECK_PER_REGEX_MS: u64 = 100;
 /// The delay before a change to a regex's matching topics is persisted. Each record lists all matching topics, so the delay batches several changes into one write.
 ///
 /// A stale record is safe because a new coordinator matches the regex again. Until then the persisted topics are used only for offset expiration, and a topic that is missing from the record is too new to have expired offsets.
-const STORED_AFTER_MS: u64 = 5 * 60_000;
+const REGEX_WRITE_DELAY_MS: u64 = 5 * 60_000;
 /// The approximate number of assignor steps per millisecond. After computing a target assignment, the group waits for the estimated duration of that computation before it computes another.
-const STEPS_IN_A_MS: usize = 2_000;
+const STEPS_PER_MS: usize = 2_000;
 
 /// Compiles a subscription regex that must match the whole topic name. Compilation is slow, so request handlers call this before they pass the request to the coordinator.
 ///
 /// # Errors
 /// Returns an error if the regex is invalid or too large.
-pub fn compile(expression: &str) -> Result<regex::Regex, Refusal> {
-    let refused = |error: String| Refusal {
+pub fn compile(expression: &str) -> Result<regex::Regex, GroupError> {
+    let refused = |error: String| GroupError {
         code: ErrorCode::INVALID_REGULAR_EXPRESSION,
         message: format!("SubscribedTopicRegex `{expression}` is not a valid regular expression: {error}."),
     };
@@ -64,19 +64,19 @@ fn matches_topic(expression: &regex::Regex, name: &Text) -> bool {
 }
 
 /// Returns whether a topic matches the regex and `viewer` is authorized to see the topic.
-fn counts(expression: &regex::Regex, viewer: Option<&Viewer>, name: &Text, topics: &dyn Topics) -> bool {
+fn is_visible_match(expression: &regex::Regex, viewer: Option<&AclIdentity>, name: &Text, topics: &dyn Topics) -> bool {
     matches_topic(expression, name) && !viewer.is_some_and(|viewer| topics.is_hidden(name, viewer))
 }
 
 impl Group {
     /// Returns whether the group already has this regex or is below its regex limits.
-    pub(super) fn has_room_for_regex(&self, expression: &Text) -> bool {
+    pub(super) fn can_add_regex(&self, expression: &Text) -> bool {
         let expressed = || self.regexes.values().map(|(_, topics)| topics.len()).sum::<usize>();
         self.regexes.contains_key(expression) || (self.regexes.len() < REGEXES_MAX && expressed() < REGEX_TOPICS_MAX)
     }
 
     /// Uses this member's ACLs to filter the topics that match its regex, unless the ACLs of another current subscriber are already in use.
-    pub(super) fn note_viewer(&mut self, id: &Text, says: &MemberValue, viewer: Option<&Viewer>) {
+    pub(super) fn update_regex_viewer(&mut self, id: &Text, says: &MemberValue, viewer: Option<&AclIdentity>) {
         let Some(regex) = says.regex.as_ref().filter(|regex| !regex.is_empty()) else { return };
         let before = self.viewers.get(regex);
         let has_it = |other: &Text| self.members.get(other).is_some_and(|member| member.regex() == Some(regex));
@@ -91,7 +91,7 @@ impl Group {
     }
 
     /// Adds a member's subscription to the group's topic and regex indexes.
-    pub(super) fn note_subscription(
+    pub(super) fn add_subscription(
         &mut self,
         now: Now,
         says: &MemberValue,
@@ -111,14 +111,14 @@ impl Group {
 
         let version = topics.version();
         let viewer = self.viewers.get(regex).and_then(|(_, viewer)| viewer.as_ref());
-        let matching = |expression| topics.names().into_iter().filter(move |it| counts(expression, viewer, it, topics));
+        let matching = |expression| topics.names().into_iter().filter(move |it| is_visible_match(expression, viewer, it, topics));
         let found = expression.into_iter().flat_map(matching).collect();
         self.regexes.insert(regex.clone(), (1, found));
-        self.remember_regex(now, regex, version, out);
+        self.write_regex_record(now, regex, version, out);
     }
 
     /// Removes a member's subscription from the group's topic and regex indexes.
-    pub(super) fn forget_subscription(&mut self, says: &MemberValue, out: &mut Effects) {
+    pub(super) fn remove_subscription(&mut self, says: &MemberValue, out: &mut Effects) {
         for topic in &says.topics {
             let Some(members) = self.subscribers_by_topic.get_mut(topic) else { continue };
             *members -= 1;
@@ -134,23 +134,23 @@ impl Group {
             self.regexes.remove(regex);
             self.viewers.remove(regex);
             self.stale_regexes.remove(regex);
-            out.records.push(tombstone(&self.id, &Part::Regex(regex.clone())));
+            out.records.push(tombstone(&self.id, &GroupPart::Regex(regex.clone())));
         }
     }
 
-    fn remember_regex(&self, now: Now, regex: &Text, version: u64, out: &mut Effects) {
+    fn write_regex_record(&self, now: Now, regex: &Text, version: u64, out: &mut Effects) {
         let topics = self.regexes[regex].1.iter().cloned().collect();
         let version = i64::try_from(version).unwrap_or(i64::MAX);
         let value = RegexValue { topics, version, at: now.wall.0 };
-        out.records.push(record(&self.id, &Part::Regex(regex.clone()), &value));
+        out.records.push(record(&self.id, &GroupPart::Regex(regex.clone()), &value));
     }
 
     /// Persists the matching topics of each stale regex whose write delay has elapsed.
-    fn remember_regexes(&mut self, now: Now, version: u64, out: &mut Effects) {
+    fn write_due_regex_records(&mut self, now: Now, version: u64, out: &mut Effects) {
         let due = self.stale_regexes.iter().filter(|(_, at)| now.moment >= **at);
         for regex in due.map(|(regex, _)| regex.clone()).collect::<Vec<_>>() {
             self.stale_regexes.remove(&regex);
-            self.remember_regex(now, &regex, version, out);
+            self.write_regex_record(now, &regex, version, out);
         }
     }
 
@@ -158,15 +158,15 @@ impl Group {
     pub(super) fn refresh_topics(&mut self, now: Now, must: bool, topics: &dyn Topics, out: &mut Effects) {
         let version = topics.version();
         let regexes = u64::try_from(self.regexes.len()).unwrap_or(u64::MAX);
-        let again_ms = LOOK_AGAIN_MS.saturating_add(regexes.saturating_mul(LOOK_AGAIN_FOR_REGEX_MS));
-        let is_old = |seen: Seen| seen.version != version && now.moment >= seen.at.after(again_ms);
+        let again_ms = METADATA_CHECK_MS.saturating_add(regexes.saturating_mul(METADATA_CHECK_PER_REGEX_MS));
+        let is_old = |seen: MetadataCheck| seen.version != version && now.moment >= seen.at.after(again_ms);
         let mut reads_others = must;
         if self.seen.is_none_or(is_old) {
             let changed = self.seen.and_then(|seen| topics.names_since(seen.version));
-            self.seen = Some(Seen { version, at: now.moment });
+            self.seen = Some(MetadataCheck { version, at: now.moment });
             reads_others |= self.rematch_regexes(now, changed, topics);
         }
-        self.remember_regexes(now, version, out);
+        self.write_due_regex_records(now, version, out);
 
         if reads_others {
             let digest = self.digest_of(topics);
@@ -203,19 +203,19 @@ impl Group {
             let mut is_other = gone.iter().filter(|name| known.remove(*name)).count() > 0;
             // After a load there is no viewer, so the persisted matches are kept until a subscriber of the regex sends a heartbeat.
             for (name, viewer) in there.iter().filter_map(|name| Some((name, viewer?))) {
-                let stands = compiled.as_ref().is_some_and(|compiled| counts(compiled, viewer, name, topics));
+                let stands = compiled.as_ref().is_some_and(|compiled| is_visible_match(compiled, viewer, name, topics));
                 is_other |= if stands { known.insert(name.clone()) } else { known.remove(name) };
             }
             if is_other {
                 is_read = true;
-                self.stale_regexes.entry(regex).or_insert_with(|| now.moment.after(STORED_AFTER_MS));
+                self.stale_regexes.entry(regex).or_insert_with(|| now.moment.after(REGEX_WRITE_DELAY_MS));
             }
         }
         is_read
     }
 
     /// Returns the names of all subscribed topics.
-    fn read_names(&self) -> BTreeSet<&Text> {
+    fn subscribed_names(&self) -> BTreeSet<&Text> {
         self.subscribers_by_topic.keys().chain(self.regexes.values().flat_map(|(_, topics)| topics)).collect()
     }
 
@@ -233,7 +233,7 @@ impl Group {
                 digest = (digest ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
             }
         };
-        for name in self.read_names() {
+        for name in self.subscribed_names() {
             let Some(topic) = topics.find(name) else { continue };
             add(name.as_bytes());
             add(&[0]);
@@ -274,8 +274,8 @@ impl Group {
 
     /// Computes the target assignment of each member.
     pub(super) fn compute_target(&mut self, now: Now, topics: &dyn Topics, out: &mut Effects) {
-        let found = self.read_names().into_iter().filter_map(|name| topics.find(name));
-        let counts: BTreeMap<TopicId, i32> = found.map(|KnownTopic { id, partitions }| (id, partitions)).collect();
+        let found = self.subscribed_names().into_iter().filter_map(|name| topics.find(name));
+        let counts: BTreeMap<TopicId, i32> = found.map(|TopicInfo { id, partitions }| (id, partitions)).collect();
         // Most members share the same subscription, so resolve each distinct subscription only once.
         let mut subscriptions: BTreeMap<(&[Text], Option<&Text>), BTreeSet<TopicId>> = BTreeMap::new();
         for member in self.members.values() {
@@ -304,7 +304,7 @@ impl Group {
         }
 
         self.mark_target_current(now, out);
-        let took_ms = u64::try_from(steps / STEPS_IN_A_MS).unwrap_or(u64::MAX);
+        let took_ms = u64::try_from(steps / STEPS_PER_MS).unwrap_or(u64::MAX);
         self.no_target_before = now.moment.after(took_ms);
     }
 
@@ -312,7 +312,7 @@ impl Group {
     pub(super) fn mark_target_current(&mut self, now: Now, out: &mut Effects) {
         (self.target_epoch, self.retarget_at) = (self.epoch, None);
         let value = TargetEpochValue { epoch: self.epoch, at: now.wall.0 };
-        out.records.push(record(&self.id, &Part::TargetEpoch, &value));
+        out.records.push(record(&self.id, &GroupPart::TargetEpoch, &value));
     }
 
     /// Moves a member one step toward its target assignment. Returns whether its assigned partitions changed.
@@ -331,7 +331,7 @@ impl Group {
         }
 
         let (none, owners) = (Partitions::new(), &self.owners);
-        let goal = Goal {
+        let goal = ReconciliationInput {
             target: self.targets.get(id).unwrap_or(&none),
             epoch: self.target_epoch,
             reads: &self.subscribed_topics(&member.metadata, topics),

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::super::classic::{JoinRequest, MemberIdentity, SyncRequest};
-use super::super::offsets::Commit;
-use super::super::record::Committed;
+use super::super::offsets::OffsetCommit;
+use super::super::record::CommittedOffset;
 use super::super::shard::GroupShard;
 use super::super::test_topics::TestTopics;
-use super::super::{Answer, Effects, Limits, Moment, Now, Ticket, Topics, Viewer};
+use super::super::{GroupResponse, Effects, Limits, Moment, Now, Ticket, Topics, AclIdentity};
 use super::Heartbeat;
 use super::heartbeat::PendingHeartbeat;
 use super::record::Partitions;
@@ -27,13 +27,13 @@ pub(super) const SESSION_MS: u64 = 45_000;
 pub(super) const REBALANCE_MS: i32 = 60_000;
 
 /// A test coordinator with a manual clock, its committed records and its undelivered responses.
-pub(super) struct Kit {
+pub(super) struct Harness {
     pub(super) shard: GroupShard,
     pub(super) topics: Arc<TestTopics>,
     pub(super) committed: LastValues,
     now: u64,
     next_ticket: u64,
-    answers: Vec<(Ticket, Answer)>,
+    answers: Vec<(Ticket, GroupResponse)>,
 }
 
 /// The client-side state of a consumer protocol member.
@@ -65,7 +65,7 @@ impl Client {
         self.has.values().flatten().copied().collect()
     }
 
-    pub(super) fn beat(&self) -> Heartbeat {
+    pub(super) fn request(&self) -> Heartbeat {
         let joins = self.epoch == 0;
         Heartbeat {
             member_id: self.id.into(),
@@ -80,12 +80,12 @@ impl Client {
             owned: Some(if joins { Partitions::new() } else { self.has.clone() }),
             client_id: "client".into(),
             client_host: "/127.0.0.1".into(),
-            viewer: Some(Viewer { principal: self.id.into(), address: [127, 0, 0, 1].into() }),
+            viewer: Some(AclIdentity { principal: self.id.into(), address: [127, 0, 0, 1].into() }),
         }
     }
 
     /// Applies a heartbeat response. Returns whether the assignment changed.
-    pub(super) fn take(&mut self, told: &ConsumerGroupHeartbeatResponse) -> bool {
+    pub(super) fn apply(&mut self, told: &ConsumerGroupHeartbeatResponse) -> bool {
         assert_eq!(told.error_code, ErrorCode::NONE, "{}: {:?}", self.id, told.error_message);
         self.epoch = told.member_epoch;
         let Some(assignment) = &told.assignment else { return false };
@@ -97,7 +97,7 @@ impl Client {
     }
 }
 
-impl Kit {
+impl Harness {
     pub(super) fn new(topics: &[(&str, i32)]) -> Self {
         let (topics, committed) = (TestTopics::new(topics), LastValues::default());
         let shard = load(&committed, 0, &topics);
@@ -138,27 +138,27 @@ impl Kit {
         self.shard = load(&self.committed, self.now, &self.topics);
     }
 
-    pub(super) fn answer(&mut self, ticket: Ticket) -> Answer {
+    pub(super) fn answer(&mut self, ticket: Ticket) -> GroupResponse {
         let at = self.answers.iter().position(|(waiting, _)| *waiting == ticket).expect("the request has a response");
         self.answers.remove(at).1
     }
 
-    pub(super) fn told(&mut self, heartbeat: Heartbeat) -> ConsumerGroupHeartbeatResponse {
+    pub(super) fn send(&mut self, heartbeat: Heartbeat) -> ConsumerGroupHeartbeatResponse {
         let ticket = self.ticket();
         let mut out = Effects::default();
         let beat = PendingHeartbeat { ticket, heartbeat, must_have_id: true, new_id: "new".into() };
         self.shard.consumer_heartbeat(self.now(), &group(), beat, &mut out);
         self.done(out);
         match self.answer(ticket) {
-            Answer::Heartbeat(told) => told,
+            GroupResponse::Heartbeat(told) => told,
             other => panic!("expected a heartbeat response, got {other:?}"),
         }
     }
 
     /// Sends a heartbeat and applies the response. Returns whether the assignment changed.
-    pub(super) fn beat(&mut self, client: &mut Client) -> bool {
-        let told = self.told(client.beat());
-        client.take(&told)
+    pub(super) fn poll(&mut self, client: &mut Client) -> bool {
+        let told = self.send(client.request());
+        client.apply(&told)
     }
 
     /// Sends heartbeats until the assignments stop changing, and asserts that no partition ever has two owners.
@@ -166,7 +166,7 @@ impl Kit {
         for round in 0..20 {
             let mut moved = false;
             for at in 0..clients.len() {
-                moved |= self.beat(clients[at]);
+                moved |= self.poll(clients[at]);
                 let mut owners = BTreeMap::new();
                 for client in clients.iter() {
                     for (topic, partitions) in &client.has {
@@ -189,7 +189,7 @@ impl Kit {
     }
 
     pub(super) fn leave(&mut self, client: &Client, epoch: i32) -> ErrorCode {
-        self.told(Heartbeat { epoch, owned: None, topics: None, ..client.beat() }).error_code
+        self.send(Heartbeat { epoch, owned: None, topics: None, ..client.request() }).error_code
     }
 
     pub(super) fn commit(&mut self, member: &str, epoch: i32, partition: i32) -> ErrorCode {
@@ -199,7 +199,7 @@ impl Kit {
     pub(super) fn commit_as(&mut self, member: MemberIdentity, partition: i32) -> ErrorCode {
         let ticket = self.ticket();
         let topic = self.topics.find("t").map(|topic| topic.id);
-        let committed = Committed {
+        let committed = CommittedOffset {
             offset: Offset(7),
             leader_epoch: -1,
             metadata: Text::default(),
@@ -209,7 +209,7 @@ impl Kit {
         };
         let offsets = vec![(Text::from("t"), PartitionIndex(partition), committed)];
         let mut out = Effects::default();
-        let commit = Commit { ticket, member, offsets, knows_member_epochs: true };
+        let commit = OffsetCommit { ticket, member, offsets, knows_member_epochs: true };
         self.shard.commit_offsets(self.now(), &group(), commit, &mut out);
         self.done(out);
         self.code(ticket)
@@ -217,7 +217,7 @@ impl Kit {
 
     pub(super) fn code(&mut self, ticket: Ticket) -> ErrorCode {
         match self.answer(ticket) {
-            Answer::Code(code) => code,
+            GroupResponse::Code(code) => code,
             other => panic!("expected an error code, got {other:?}"),
         }
     }
@@ -250,7 +250,7 @@ impl Kit {
         self.done(out);
         self.pass(3_000);
         match self.answer(ticket) {
-            Answer::Join(joined) => joined,
+            GroupResponse::Join(joined) => joined,
             other => panic!("expected a JoinGroup response, got {other:?}"),
         }
     }
@@ -276,13 +276,13 @@ impl Kit {
         self.shard.sync(self.now(), &group(), sync, &mut out);
         self.done(out);
         match self.answer(ticket) {
-            Answer::Sync(told) if told.error_code == ErrorCode::NONE => Ok(Assignment::decode(told.assignment)
+            GroupResponse::Sync(told) if told.error_code == ErrorCode::NONE => Ok(Assignment::decode(told.assignment)
                 .unwrap()
                 .topics
                 .into_iter()
                 .flat_map(|it| it.partitions)
                 .collect()),
-            Answer::Sync(told) => Err(told.error_code),
+            GroupResponse::Sync(told) => Err(told.error_code),
             other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     }

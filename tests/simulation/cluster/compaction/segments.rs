@@ -145,7 +145,7 @@ fn cleaned_records(replica: &Replica, from: Offset) -> Result<(Vec<Record>, Vec<
     let (log, mut records, mut markers) = (replica.log(), Vec::new(), Vec::new());
     let mut left = log.local_log_start_offset()..log.cleaned().end;
     while !left.is_empty() {
-        let mut lent = log.lend_cleaned(left.clone(), 1 << 20).map_err(|error| error.to_string())?;
+        let mut lent = log.read_cleaned_chunk(left.clone(), 1 << 20).map_err(|error| error.to_string())?;
         left.start = lent.next;
         while !lent.entries.is_empty() {
             let header = BatchHeader::parse(&lent.entries).expect("an entry has a header");
